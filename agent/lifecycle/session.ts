@@ -391,6 +391,7 @@ export class Session {
       },
       deferred: () => this.upgrades.deferred,
       blocked: () => this.#blockedReason(),
+      blockedBy: () => this.#blockers.causes(),
       publishInfo: async () => {
         await this.publishInfo();
         // Not awaited, because on a slow link the upload of the package list would delay the heartbeat.

@@ -64,6 +64,7 @@ interface HeartbeatOptions {
   readonly vitals: () => Promise<Vitals>;
   readonly deferred: () => DeferredIntent | undefined;
   readonly blocked: () => string | undefined;
+  readonly blockedBy?: () => readonly BlockedCause[] | undefined;
   /** Publishes the device's description of itself, if that has changed. @throws `E_BUS_*` */
   readonly publishInfo: () => Promise<void>;
   readonly onProgress: () => void;
@@ -226,7 +227,7 @@ export class HeartbeatLoop {
    * @param announcedMs The time until the next heartbeat, if it is longer than usual
    */
   #buildHeartbeat(vitals: Vitals, announcedMs?: number): Heartbeat {
-    const { blocked, clock, deferred, deviceId, facts } = this.#options;
+    const { blocked, blockedBy, clock, deferred, deviceId, facts } = this.#options;
     return {
       schema: DEVICE_SCHEMA,
       deviceId,
@@ -236,7 +237,7 @@ export class HeartbeatLoop {
       at: new Date(clock.nowMs()).toISOString(),
       uptimeMs: Math.round(clock.monotonicMs() - this.#startedMs),
       vitals,
-      ...defined({ deferred: deferred(), blocked: blocked(), intervalMs: announcedMs }),
+      ...defined({ deferred: deferred(), blocked: blocked(), blockedBy: blockedBy?.(), intervalMs: announcedMs }),
     };
   }
 }
@@ -256,7 +257,7 @@ export class Blockers {
   /**
    * Creates an empty set of blockers.
    *
-   * @param onChange Called when the text changes
+   * @param onChange Called when the text or the list of causes changes
    */
   constructor(onChange: () => void = () => {}) {
     this.#onChange = onChange;
@@ -264,10 +265,15 @@ export class Blockers {
 
   /** Sets the one-line message of a cause such as "updater" or "desired-state"; null clears it. */
   set(cause: BlockedCause, text: string | null): void {
-    const before = this.text();
+    const [before, { size }] = [this.text(), this.#causes];
     if (text === null) this.#causes.delete(cause);
     else this.#causes.set(cause, text);
-    if (this.text() !== before) this.#onChange();
+    if (this.text() !== before || this.#causes.size !== size) this.#onChange();
+  }
+
+  /** Lists every cause, also those that the length limit cuts from the text. Undefined if there are none. */
+  causes(): BlockedCause[] | undefined {
+    return this.#causes.size === 0 ? undefined : [...this.#causes.keys()];
   }
 
   /** Joins all reasons why the agent is blocked into one line of limited length. Undefined if there are none. */

@@ -287,3 +287,12 @@ for (const extra of [-1, 0, 1]) {
     assertEquals(blockers.text()?.length, Math.min(DETAIL_MAX_CHARS, DETAIL_MAX_CHARS + extra));
   });
 }
+
+Deno.test("Blockers lists and announces a cause that the length limit cuts from the text", () => {
+  let changes = 0;
+  const blockers = new Blockers(() => changes++);
+  assertEquals(blockers.causes(), undefined);
+  blockers.set("link", "y".repeat(2 * DETAIL_MAX_CHARS));
+  blockers.set("podman", "no socket");
+  assertEquals([blockers.causes(), changes], [["link", "podman"], 2]);
+});

@@ -5,6 +5,7 @@ import { attempt, newerAttempt, statusRolledBack } from "../../testing/samples/u
 import { agentReleaseSpec } from "../releases/agent_release.ts";
 import { agentUpgradeAttempt, agentUpgradeStatus, type PostMortem, selfTestReport } from "../releases/agent_upgrade.ts";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "../buckets.ts";
+import { BLOCKED_CAUSES } from "../devices/device_blockers.ts";
 import { deviceGroups, deviceInfo, heartbeat } from "../devices/device.ts";
 import { deviceSpec, deviceStatus } from "../membership/device_resource.ts";
 import { ARCHITECTURES, BINARY_FORMS } from "./formats.ts";
@@ -179,6 +180,7 @@ pure("limits: device info and heartbeat with every field at its limit fit their 
     vitals: { ...beat.vitals, freeBytes: Object.fromEntries(mounts) },
     deferred: { ...beat.deferred, reason: short },
     blocked: dense(DETAIL_MAX_CHARS),
+    blockedBy: BLOCKED_CAUSES,
   }, "");
   assertLess(sizeBytes(largestBeat), DEVICE_DOCUMENT_MAX_BYTES);
 });

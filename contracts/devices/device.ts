@@ -32,6 +32,7 @@ import {
   uuid,
   version,
 } from "../core/formats.ts";
+import { blockedCauses } from "./device_blockers.ts";
 import { type Inventory, inventory } from "./inventory.ts";
 import {
   CAPABILITIES_MAX,
@@ -237,6 +238,7 @@ export const heartbeat: Decoder<Heartbeat> = object({
   }),
   deferred: optional(deferredIntent),
   blocked: optional(detail),
+  blockedBy: optional(blockedCauses),
 });
 /** A heartbeat. */
 export type Heartbeat = {
@@ -290,6 +292,8 @@ export type Heartbeat = {
   readonly deferred?: DeferredIntent;
   /** What is blocking the agent, if anything. */
   readonly blocked?: string;
+  /** The causes in `blocked`. */
+  readonly blockedBy?: readonly string[];
 };
 
 /** Decodes a metering order. */

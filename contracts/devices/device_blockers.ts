@@ -4,6 +4,8 @@
  *
  * @module
  */
+import { list } from "../core/codec.ts";
+import { shortText } from "../core/formats.ts";
 
 /**
  * What can block an agent that is ready. Its `blocked` text lists `CAUSE: MESSAGE` for each cause that applies,
@@ -36,9 +38,15 @@ export function blockedMessage(blocked: string, cause: BlockedCause): string | u
   return blocked.split(CAUSE_SEPARATOR_REGEXP).find((entry) => entry.startsWith(prefix))?.slice(prefix.length);
 }
 
-/** Whether a ready agent's `blocked` list has an item for this cause. */
-export function isBlockedBy(blocked: string, cause: BlockedCause): boolean {
-  return blocked.split("; ").some((item) => item.startsWith(`${cause}: `));
+/** Decodes `blockedBy`. The limit leaves room for the causes of newer agents. */
+export const blockedCauses = list(shortText, 32);
+
+/** Whether this cause blocks a ready agent. Older agents name their causes only in the `blocked` text. */
+export function isBlockedBy(
+  { blocked = "", blockedBy }: { readonly blocked?: string; readonly blockedBy?: readonly string[] },
+  cause: BlockedCause,
+): boolean {
+  return blockedBy?.includes(cause) ?? blockedMessage(blocked, cause) !== undefined;
 }
 
 /** The reasons of a heartbeat's `deferred`. */

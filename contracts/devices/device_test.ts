@@ -47,7 +47,7 @@ pure("a heartbeat validates every field", () => {
   };
   const machine = { diskPct: 91, diskUse, upS: 60, memMiB: 50, tempC: 81, lowMiB: 50, hotC: 81 };
   const vitals = { ...beat.vitals, ...machine, loginInClear: true };
-  assertStrictDecoder(heartbeat, { ...beat, intervalMs: 900_000, vitals });
+  assertStrictDecoder(heartbeat, { ...beat, intervalMs: 900_000, vitals, blockedBy: ["podman"] });
 });
 
 pure("a device info accepts every step and form, and no others", () => {

@@ -21,6 +21,7 @@ import {
   uuid,
   version,
 } from "../core/formats.ts";
+import { blockedCauses } from "../devices/device_blockers.ts";
 import { type Inventory, inventory } from "../devices/inventory.ts";
 import { tokenId } from "./joining.ts";
 import {
@@ -189,6 +190,7 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
   binarySha256: described("SHA-256 of the binary that its agent runs.", optional(sha256Hex)),
   step: described("The agent's startup step, unless it is 'ready'.", optional(oneOf(READINESS_STEPS))),
   blocked: described("What is blocking that startup step.", optional(detail)),
+  blockedBy: described("What blocks a ready agent, such as 'podman'.", optional(blockedCauses)),
   liveness: described("Whether heartbeats are arriving.", oneOf(LIVENESS)),
   livenessSince: described("When the liveness last changed.", instant),
   absences: described(
@@ -280,6 +282,7 @@ export type DeviceStatus = {
   readonly binarySha256?: string;
   readonly step?: ReadinessStep;
   readonly blocked?: string;
+  readonly blockedBy?: readonly string[];
   readonly liveness: Liveness;
   readonly livenessSince: string;
   readonly absences?: { readonly from: string; readonly until: string }[];

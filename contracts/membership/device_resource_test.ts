@@ -48,6 +48,7 @@ pure("a device's spec and status validate every field", () => {
     shortAbsences: [{ from: "2026-11-29T12:00:00.000Z", until: "2026-11-29T12:05:00.000Z" }],
     absences: [{ from: "2026-11-29T20:00:00.000Z", until: "2026-11-30T07:00:00.000Z" }],
     applications: { reason: "Unhealthy", since: "2026-06-01T12:00:00.000Z" },
+    blockedBy: ["podman"],
     heartbeatIntervalMs: 900_000,
     systemUpgradedAt: time,
     keptPackages: 100_000,

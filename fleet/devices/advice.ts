@@ -7,7 +7,7 @@ import type { DeviceStatus, DeviceUpgrade } from "../../contracts/membership/dev
 import { NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/core/limits.ts";
 import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
-import { blockedMessage } from "../../contracts/devices/device_blockers.ts";
+import { isBlockedBy } from "../../contracts/devices/device_blockers.ts";
 import type { SystemUpgradeReason } from "../../contracts/updater/system_upgrade.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/transport/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
@@ -235,10 +235,11 @@ const REPAIR_UPDATER = [
   "then follow docs/troubleshooting/repair.md",
 ];
 
-function startupAdvice({ step, blocked, updaterVersion }: DeviceStatus, name: string): Advice | undefined {
+function startupAdvice(status: DeviceStatus, name: string): Advice | undefined {
+  const { blocked, step, updaterVersion } = status;
   if (step === undefined || step === "ready") {
     if (blocked === undefined) return undefined;
-    const needsRepair = UPDATER_CAUSES.some((cause) => blockedMessage(blocked, cause) !== undefined);
+    const needsRepair = UPDATER_CAUSES.some((cause) => isBlockedBy(status, cause));
     const causeSteps = needsRepair ? REPAIR_UPDATER : agentLogSteps(name);
     const steps = updaterVersion === undefined ? CHECK_UPDATER : causeSteps;
     return advise("Blocked", `The agent is running but blocked: ${blocked}`, steps);

@@ -46,6 +46,6 @@ function reasonOf(health: WorkloadHealth, previous: DeviceStatus | undefined, no
   return wasOverdue || nowMs >= (installDeadlineMs(previous) ?? Infinity) ? "InstallOverdue" : health;
 }
 
-function cannotReachPodman({ blocked, step }: DeviceStatus): boolean {
-  return blocked !== undefined && (step === "podman" || isBlockedBy(blocked, "podman"));
+function cannotReachPodman(status: DeviceStatus): boolean {
+  return status.blocked !== undefined && (status.step === "podman" || isBlockedBy(status, "podman"));
 }

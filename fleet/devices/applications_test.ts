@@ -40,3 +40,10 @@ Deno.test("a device that goes from one fault to another keeps the time at which 
   const since = ago(HOUR_MS);
   assertEquals(next("Unhealthy", {}, { reason: "PodmanUnreachable", since }), { reason: "Unhealthy", since });
 });
+
+Deno.test("the causes that an agent lists decide whether Podman is unreachable, whatever its text says", () => {
+  const cut = { blocked: "desired-state: a long message that leaves no room…", blockedBy: ["desired-state", "podman"] };
+  assertEquals(next("Healthy", cut)?.reason, "PodmanUnreachable");
+  const alike = { blocked: "desired-state: web: unreadable; podman: unreadable", blockedBy: ["desired-state"] };
+  assertEquals(next("Healthy", alike), undefined);
+});

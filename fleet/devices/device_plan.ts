@@ -177,6 +177,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     generation: device.metadata.generation,
     info: facts.info,
     blocked: facts.heartbeat?.blocked,
+    blockedBy: facts.heartbeat?.blockedBy,
     vitals,
     joined: facts.joined,
     systemUpgradedAtMs: facts.systemUpgradedAtMs,

@@ -53,6 +53,7 @@ export interface DeviceStatusFacts {
   readonly info: InfoMembers | null;
   /** What blocks the agent, according to its heartbeat. */
   readonly blocked?: string | undefined;
+  readonly blockedBy?: readonly string[] | undefined;
   readonly vitals?: VitalsStatus;
   readonly joined?: DeviceStatus["joined"];
   readonly systemUpgradedAtMs?: number | undefined;
@@ -73,7 +74,7 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
   const { desired, failures, info, liveness, vitals } = facts;
   const conditions = nextConditions(previous?.conditions, facts.conditions, facts.nowMs, facts.generation);
   const installed = info ?? previous;
-  const reported = info === null ? previous : reportedBy(info, facts.blocked, previous);
+  const reported = info === null ? previous : reportedBy(info, facts, previous);
   const tiedReleases = (desired ?? previous)?.tiedReleases;
   return defined({
     agentVersion: installed?.agentVersion,
@@ -93,6 +94,7 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     binarySha256: installed?.binarySha256,
     step: reported?.step,
     blocked: reported?.blocked,
+    blockedBy: reported?.blockedBy,
     liveness: liveness.liveness,
     livenessSince: instantOr(previous?.livenessSince, liveness.sinceMs),
     // The fields of `vitals` are copied one by one. This object is built each time a device is reconciled, and
@@ -146,7 +148,11 @@ export function localHoldOf(info: InfoMembers | null, previous: DeviceStatus | u
   return info === null ? previous?.localHold : info.hold;
 }
 
-function reportedBy(info: InfoMembers, heartbeatBlocked: string | undefined, previous: DeviceStatus | undefined) {
+function reportedBy(
+  info: InfoMembers,
+  heartbeat: Pick<DeviceStatusFacts, "blocked" | "blockedBy">,
+  previous: DeviceStatus | undefined,
+) {
   const { updater, step } = info;
   // An agent that is starting might not have tried to contact its updater yet. Until the agent has tried, keep the
   // updater's details from the previous status. Otherwise the updater would be shown as missing.
@@ -158,7 +164,8 @@ function reportedBy(info: InfoMembers, heartbeatBlocked: string | undefined, pre
     capabilities: updater?.capabilities ?? fallback?.capabilities,
     step: step === "ready" ? undefined : step,
     // A starting agent says why it is stuck in its `DeviceInfo` document. Once ready, it says so only in heartbeats.
-    blocked: step === "ready" ? heartbeatBlocked : info.blocked ?? heartbeatBlocked,
+    blocked: step === "ready" ? heartbeat.blocked : info.blocked ?? heartbeat.blocked,
+    blockedBy: step === "ready" ? heartbeat.blockedBy : undefined,
   };
 }
 

@@ -66,6 +66,7 @@ export interface HeartbeatReport {
   readonly receivedAtMs: number;
   readonly heartbeatIntervalMs?: number;
   readonly blocked?: string;
+  readonly blockedBy?: readonly string[];
   readonly deferred?: { readonly attemptId: string; readonly reason: string };
   readonly loginInClear?: true;
   readonly credentialsExpireAt?: string;
@@ -86,11 +87,14 @@ type HeartbeatFacts = Omit<HeartbeatReport, "receivedAtMs">;
 const NEW_AGENT: HeartbeatFacts = Object.freeze({});
 const STEADY_AGENT: HeartbeatFacts = Object.freeze({ isSteady: true });
 
-export function heartbeatFacts({ blocked, deferred, intervalMs, uptimeMs, vitals }: Heartbeat): HeartbeatFacts {
+export function heartbeatFacts(
+  { blocked, blockedBy, deferred, intervalMs, uptimeMs, vitals }: Heartbeat,
+): HeartbeatFacts {
   const full = fullDisks(vitals);
   const notable = defined({
     heartbeatIntervalMs: intervalMs,
     blocked,
+    blockedBy,
     deferred: deferred && { attemptId: deferred.attemptId, reason: deferred.reason },
     loginInClear: vitals.loginInClear || undefined,
     credentialsExpireAt: vitals.credentialsExpireAt,

@@ -119,6 +119,8 @@ Deno.test("a waiting start shows its step and blocker; after READY, blockers com
   const running = nextDeviceStatus(starting, facts({ blocked: "podman is away" }));
   assertEquals([running.step, running.blocked], [undefined, "podman is away"]);
   assertEquals(nextDeviceStatus(running, facts()).blocked, undefined);
+  const listed = nextDeviceStatus(running, facts({ blocked: "podman: away", blockedBy: ["podman"] }));
+  assertEquals([listed.blockedBy, nextDeviceStatus(listed, facts()).blockedBy], [["podman"], undefined]);
 });
 
 Deno.test("quarantine is set by rollback-failed and lifted by any other report", () => {

@@ -397,6 +397,15 @@ spec:
                   description: What is blocking that startup step. Text, up to 1024 characters.
                   type: string
                   maxLength: 1024
+                blockedBy:
+                  description: "What blocks a ready agent, such as 'podman'. Up to 32 items. Each item: one line of text, up to 128
+                    characters."
+                  type: array
+                  maxItems: 32
+                  items:
+                    type: string
+                    maxLength: 128
+                    pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
                 liveness:
                   description: Whether heartbeats are arriving.
                   type: string

@@ -28,7 +28,7 @@ Deno.test("a deferred agent upgrade takes precedence over a system upgrade in he
       const deferred = (id: string) => waitUntil(id, async () => (await fixture.beat())?.deferred?.attemptId === id);
       const intents = await fixture.operator.bucket(BUCKETS.upgradeIntent);
       fixture.updaterAway = true;
-      await waitUntil("the outage", async () => (await fixture.beat())?.blocked !== undefined);
+      await waitUntil("the outage", async () => (await fixture.beat())?.blockedBy?.includes("updater"));
       await fixture.intendSystemUpgrade(runUid(2));
       await deferred(runUid(2));
       await intents.put(DEVICE_ID, bytesOf(attemptOf(1)));
