@@ -221,6 +221,8 @@ const deploymentRecord = object({
   takenBack: optional(object({
     revision: slotText,
     error: detail,
+    /** The container that kept crashing. Older agents did not record it. */
+    container: optional(slotText),
     /**
      * Identifies an update that was already waiting when the agent decided to roll back. The agent finishes the
      * rollback before it applies this update. Updates that arrive later do not wait for the rollback.

@@ -385,6 +385,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   phase: oneOf(DEPLOYMENT_PHASES),
   reason: optional(reason),
   error: optional(detail),
+  failedContainer: optional(containerName),
   healthy: optional(flag),
   serving: optional(servingWorkload),
   missed: optional(instant),
@@ -434,6 +435,8 @@ export type DeploymentStatus = {
   readonly reason?: string;
   /** Latest error, with the container's name. */
   readonly error?: string;
+  /** The container that failed. */
+  readonly failedContainer?: string;
   /**
    * Whether the containers that the device has in service run and pass their checks. Until a change has succeeded, those
    * are the previous containers. False while a change waits for an unhealthy container. Absent if nothing has failed, if

@@ -158,6 +158,7 @@ pure("a deployment status validates every field", () => {
     ...deploymentFailed,
     ...windowed,
     values: "0123456789ab",
+    failedContainer: "app",
     healthy: false,
     serving: "restored",
     limitedBy: "registry.example",

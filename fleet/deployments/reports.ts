@@ -17,7 +17,8 @@ export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
 export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
 
 /** What a device has reported about the state of one deployment. */
-export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | "missed" | "serving"> {
+export interface Report
+  extends Pick<DeploymentStatus, "download" | "failedContainer" | "healthy" | "missed" | "serving"> {
   /** The generation of the desired state that this report describes. Absent if the device cannot read that state. */
   readonly generation?: number;
   /** The digest of the container spec. This and `specRevision` are absent with an older agent or control plane. */
@@ -47,7 +48,17 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
   const failedForMs = phase === "failed" ? Math.max(0, Date.parse(status.updatedAt) - spell) : undefined;
   const times = { spell, failedForMs, receivedAtMs };
   const own = { ...serviceOf(status), isStarting: isStarting(status) || undefined, download, missed, ...times };
-  return defined({ generation, version, specRevision, values, phase, reason, error, ...own });
+  return defined({
+    generation,
+    version,
+    specRevision,
+    values,
+    phase,
+    reason,
+    error,
+    failedContainer: status.failedContainer,
+    ...own,
+  });
 }
 
 function isStarting({ containers, missed, phase }: DeploymentStatus): boolean {
@@ -106,8 +117,8 @@ export function entryState(entry: Sent | undefined, report: Report | undefined):
 export function deploymentOutcome(entry: Sent | undefined, report: Report | undefined): Outcome | undefined {
   const state = entryState(entry, report);
   if (report === undefined || state === "pending") return undefined;
-  const { error, reason, receivedAtMs: atMs, serving } = report;
-  return { kind: state === "ready" ? "succeeded" : state, atMs, reason, error, serving };
+  const { error, failedContainer, reason, receivedAtMs: atMs, serving } = report;
+  return { kind: state === "ready" ? "succeeded" : state, atMs, reason, error, failedContainer, serving };
 }
 
 /** Failures that say more about the device, the network or the registry than about the workload. */

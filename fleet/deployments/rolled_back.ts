@@ -10,13 +10,15 @@ import type { DeploymentStatus, FleetDeploymentStatus } from "../../contracts/de
 
 /** The fields of a report that say what runs after a failure. */
 export type Failure = {
-  readonly [Field in "error" | "healthy" | "reason" | "serving"]?: DeploymentStatus[Field] | undefined;
+  readonly [Field in "error" | "failedContainer" | "healthy" | "reason" | "serving"]?:
+    | DeploymentStatus[Field]
+    | undefined;
 };
 
 /**
  * Reads from a device's report whether it runs the new containers, the previous ones or none, and if they are healthy.
  *
- * Older agents give this information only in their error message. Keep all parsing of that message in this function.
+ * Older agents give this information only in their error message. Keep all parsing of that message in this module.
  */
 export function serviceOf({ error = "", healthy, reason, serving }: Failure): Pick<Failure, "healthy" | "serving"> {
   if (serving !== undefined) return { serving, healthy };
@@ -27,6 +29,11 @@ export function serviceOf({ error = "", healthy, reason, serving }: Failure): Pi
   if (error.includes("previous workload, where")) return { serving: "restored", healthy: healthy ?? false };
   const isRestored = reason === "RolledBack" || error.includes("rolled back to the previous");
   return { serving: isRestored ? "restored" : undefined, healthy };
+}
+
+/** The container that a report's error is about. Older agents name it only at the start of that error. */
+export function failedContainerOf({ error = "", failedContainer }: Failure): string | undefined {
+  return failedContainer ?? /^([a-z0-9-]+): /.exec(error)?.[1];
 }
 
 /** Whether the new containers are gone, and the previous ones are back. */

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { hasCrashed } from "./reports.ts";
-import { lastFailureOf, serviceOf, upText } from "./rolled_back.ts";
+import { failedContainerOf, lastFailureOf, serviceOf, upText } from "./rolled_back.ts";
 
 const ROLLED_BACK = "rolled back to the previous container: exited with code 1";
 const CRASHED = "app: kept crashing after the change";
@@ -28,4 +28,10 @@ Deno.test("a deployment is up on its previous version only if the rollback has w
   assertEquals([lastFailureOf(status).device, upText(status)], ["till-1", "up on the previous version"]);
   assertEquals(upText({ ...status, lastFailure: { device: "till-1", serving: "desired" } }), undefined);
   assertEquals(upText({ ...status, lastError: `till-1: ${CRASHED}; cannot roll back: ${ROLLED_BACK}` }), undefined);
+});
+
+Deno.test("the error names the failed container only if the report does not", () => {
+  assertEquals(failedContainerOf({ error: CRASHED, failedContainer: "db" }), "db");
+  assertEquals(failedContainerOf({ error: CRASHED }), "app");
+  assertEquals(failedContainerOf({ error: "the entry cannot be read: too large" }), undefined);
 });

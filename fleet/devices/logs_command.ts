@@ -4,7 +4,7 @@
  * @module
  */
 import type { DeploymentReason } from "../../contracts/deployments/fleet_deployment.ts";
-import { type Failure, serviceOf } from "../deployments/rolled_back.ts";
+import { failedContainerOf, type Failure, serviceOf } from "../deployments/rolled_back.ts";
 import { logsAction, type SuggestedAction } from "../display/suggestions.ts";
 
 /**
@@ -24,10 +24,8 @@ export function failureLogsAction(
   deployment: string,
   failure: Failure,
 ): SuggestedAction | undefined {
-  const { error = "", reason = "" } = failure;
-  // An agent starts the error with the container's name.
-  const [, container] = /^([a-z0-9-]+): /.exec(error) ?? [];
-  if (container === undefined || !REASONS_WITH_OUTPUT.includes(reason)) return undefined;
+  const container = failedContainerOf(failure);
+  if (container === undefined || !REASONS_WITH_OUTPUT.includes(failure.reason ?? "")) return undefined;
   const { serving } = serviceOf(failure);
   // If a rollback has removed the failed container, its output must be requested with `--previous`.
   const previous = serving === "restored" || serving === "none";

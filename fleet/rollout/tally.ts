@@ -43,6 +43,7 @@ export interface Outcome {
   readonly error?: string | undefined;
   /** For a failed deployment: which containers are in use on the device, such as the desired or the previous ones. */
   readonly serving?: DeploymentStatus["serving"];
+  readonly failedContainer?: string | undefined;
 }
 
 /** One device's contribution to a tally. */

@@ -220,8 +220,8 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
     const fault = deviceFault(device?.status);
     if (fault !== undefined) tally.unhealthy.add(deviceId, { outcome: { kind: "failed", ...fault } });
     else if (last !== undefined && device?.status?.liveness === "Online" && isUnhealthy(entry, last)) {
-      const { error, reason, receivedAtMs: atMs, serving } = last;
-      tally.unhealthy.add(deviceId, { outcome: { kind: "failed", atMs, reason, error, serving } });
+      const { error, failedContainer, reason, receivedAtMs: atMs, serving } = last;
+      tally.unhealthy.add(deviceId, { outcome: { kind: "failed", atMs, reason, error, failedContainer, serving } });
     }
     if (entry.identity !== identity) {
       // The rollout has not reached this device yet. Its report describes an earlier version, so record no outcome.

@@ -78,6 +78,7 @@ storyTest("the agent restores all containers if one fails, and starts a fix at o
   await until(world, "StartFailed");
   assertEquals(runs(world), OLD_RUNS);
   assertStringIncludes(view(world)?.error ?? "", "store: rolled back");
+  assertEquals(view(world)?.failedContainer, "store");
   assertEquals([view(world)?.healthy, view(world)?.serving], [true, "restored"]);
   desire(world, NEW.filter(({ name }) => name !== "store"));
   await until(world, "ready", 10_000);

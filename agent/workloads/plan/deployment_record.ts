@@ -266,7 +266,8 @@ export function afterListing(
     if (hasCrashed && restarts >= WATCH_CRASHES_MAX) crashing ??= one;
   }
   if (crashing === undefined) return { ...record, current, watch: { ...watch, containers } };
-  const crashed = `${crashing.owner.container}: kept crashing after the change`;
+  const { container } = crashing.owner;
+  const crashed = `${container}: kept crashing after the change`;
   const error = bounded(withMemoryNote(crashed, crashing.container, containerOf(current, crashing.owner)));
   const revision = revisionOf(current);
   // Crashes cause a rollback only until `watch.endsMs`. Extend that deadline, so that a failed rollback is retried for
@@ -275,7 +276,8 @@ export function afterListing(
     ...record,
     current,
     watch: { endsMs: nowMs + WATCH_MS, containers },
-    takenBack: takenBack ?? defined({ revision, error, pending: desired === revision ? undefined : desired }),
+    takenBack: takenBack ??
+      defined({ revision, error, container, pending: desired === revision ? undefined : desired }),
   };
 }
 

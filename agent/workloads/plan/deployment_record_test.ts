@@ -30,6 +30,7 @@ storyTest("a workload that keeps crashing is taken back without a registry, once
   await until(world, "RolledBack");
   assertEquals([runs(world), view(world)?.generation], [OLD_RUNS, 2]);
   assertEquals(view(world)?.error, "ui: kept crashing after the change; rolled back to the previous workload");
+  assertEquals(view(world)?.failedContainer, "ui");
   const containers = world.engine.all;
   await world.end();
   world.begin();

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { defined } from "../../../contracts/core/defined.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import { type ChangePlan, pullKeyOf, slotsAfter } from "../plan/plan_change.ts";
@@ -43,7 +44,7 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const id = view.deploymentId;
     const rollback = rollbackOf(id, plan, facts);
     const change = changes.find(({ deploymentId }) => deploymentId === id);
-    const amended = rollback === undefined ? view : rolledBackView(view, rollback.error, change, facts);
+    const amended = rollback === undefined ? view : rolledBackView(view, rollback, change, facts);
     const unhealthy = change?.workload.awaitsMigration ? successorsWith("unhealthy", change, plan.containers) : [];
     if (unhealthy.length > 0) return migratingView(amended, unhealthy);
     // Report the health of the current containers only if it is known. It is unknown during a trial of new containers,
@@ -133,11 +134,12 @@ function failureOfBoth({ isBlocked }: ChangePlan, ofNew: Problem | null, ofOld: 
  * @param goingBack The plan of the rollback in progress. Undefined once the rollback is complete
  */
 function rolledBackView(
-  view: DeploymentView,
-  cause: string,
+  { failedContainer: _, ...current }: DeploymentView,
+  { container, error: cause }: NonNullable<DeploymentRecord["takenBack"]>,
   goingBack: ChangePlan | undefined,
   facts: ChangeFacts,
 ): DeploymentView {
+  const view = defined({ ...current, failedContainer: container });
   if (goingBack === undefined) {
     const since = view.error === undefined ? "" : `, where ${view.error}`;
     const error = bounded(`${cause}; rolled back to the previous workload${since}`);

@@ -25,7 +25,7 @@ import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "../pla
 
 /** A deployment status without the device ID and timestamps. */
 export interface DeploymentView
-  extends Pick<DeploymentStatus, "download" | "healthy" | "limitedBy" | "missed" | "serving"> {
+  extends Pick<DeploymentStatus, "download" | "failedContainer" | "healthy" | "limitedBy" | "missed" | "serving"> {
   readonly deploymentId: string;
   readonly name?: string;
   readonly generation?: number;
@@ -130,7 +130,7 @@ function removalView(slots: readonly SlotPlan[], facts: SlotFacts): Omit<Deploym
 function summarize(
   slots: readonly SlotPlan[],
   facts: SlotFacts,
-): Pick<DeploymentView, "phase" | "reason" | "error" | "serving" | "containers"> {
+): Pick<DeploymentView, "phase" | "reason" | "error" | "failedContainer" | "serving" | "containers"> {
   const seen = slots.map((slot) => ({ slot, view: slotView(slot, facts) }));
   const containers = seen.filter(({ slot }) => slot.wanted !== undefined)
     .map(({ slot, view: { reason, state } }) =>
@@ -146,7 +146,8 @@ function summarize(
   const bad = seen.find(({ view }) => view.error !== undefined);
   if (bad !== undefined) {
     const { error = "", reason = "ContainerFailed", serving } = bad.view;
-    const failure = defined({ reason, error: bounded(`${bad.slot.owner.container}: ${error}`), serving });
+    const failedContainer = bad.slot.owner.container;
+    const failure = defined({ reason, error: bounded(`${failedContainer}: ${error}`), failedContainer, serving });
     return { phase: "failed", ...failure, containers };
   }
   if (seen.every(({ slot, view }) => isRight(view) && slot.steps.length === 0)) return { phase: "ready", containers };
