@@ -36,6 +36,8 @@ export interface UnreadableResource<K extends ResourceKind = ResourceKind>
   extends StoredResource<K, Readonly<Record<string, unknown>>, NonNullable<ResourceOf[K]["status"]>> {
   /** Names the field that cannot be decoded, and says what is wrong with it. */
   readonly problem: string;
+  /** The dotted path of that field. */
+  readonly field?: string | undefined;
 }
 
 /** What a writer supplies. The store assigns the uid, versions and times. */

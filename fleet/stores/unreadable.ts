@@ -54,14 +54,14 @@ export function malformedError(
 ): FleetError {
   const message = `Cannot read ${subject}: ${cause.message}`;
   const options = defined({ code: "E_STORE_MALFORMED", field: cause.field, cause });
-  const remains = parts && salvage(parts, resourceVersion, bounded(cause.message));
+  const remains = parts && salvage(parts, resourceVersion, cause);
   return remains === undefined ? new FleetError(message, options) : new UnreadableError(message, options, remains);
 }
 
 function salvage(
   { kind, metadata, spec, status }: DocumentParts<ResourceKind>,
   resourceVersion: string,
-  problem: string,
+  cause: FleetError,
 ): UnreadableResource | undefined {
   const rules = KINDS[kind];
   const { creationTimestamp, generation, name, uid } = metadata;
@@ -83,7 +83,8 @@ function salvage(
     },
     spec: { ...spec as object },
     ...(status === undefined ? {} : { status: rules.status(status, "status") }),
-    problem,
+    problem: bounded(cause.message),
+    field: cause.field,
   };
 }
 
@@ -135,7 +136,9 @@ export function requireReadable<K extends ResourceKind>(resource: MaybeReadable<
 const UNREADABLE_EFFECT = "The operator ignores it, and devices keep what they run";
 
 /** An unreadable resource as it is stored, so that it can be corrected and applied. */
-export function storedDocument({ problem: _, ...document }: UnreadableResource): Omit<UnreadableResource, "problem"> {
+export function storedDocument(
+  { field: _field, problem: _, ...document }: UnreadableResource,
+): Omit<UnreadableResource, "field" | "problem"> {
   return document;
 }
 

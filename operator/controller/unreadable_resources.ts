@@ -72,12 +72,12 @@ export class UnreadableResources {
  * keeps the stored status's device counts, failures and rollout progress.
  */
 export function refusedStatus(
-  { kind, metadata: { generation }, problem, status }: UnreadableResource,
+  { field = "", kind, metadata: { generation }, problem, status }: UnreadableResource,
   nowMs: number,
 ): UnreadableResource["status"] {
   // Keep a status that already describes this generation of the spec. A newer operator version that can read the spec
   // could have written it. If this process replaced it, the two would overwrite each other for ever.
-  if (status?.observedGeneration === generation && (problem.startsWith("spec") || isRefusal(status))) return undefined;
+  if (status?.observedGeneration === generation && (field.startsWith("spec") || isRefusal(status))) return undefined;
   if (kind === "TaskRun" && status !== undefined && isTerminalRun((status as TaskRunStatus).phase)) return undefined;
   const refused = { status: "False", reason: "NotAccepted", message: "the operator cannot read the spec" } as const;
   const stated: ConditionInput[] = [{ type: "Accepted", status: "False", reason: "InvalidSpec", message: problem }];
