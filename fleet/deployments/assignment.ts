@@ -44,7 +44,7 @@ import {
   type WorkloadView,
 } from "./staged_deployment.ts";
 import { canWithdraw, type DeploymentStanding, isEntryUndelivered, ranWell, standingOf } from "./standing.ts";
-import { namesHeldSecret, valuesFor, valuesWith } from "./values.ts";
+import { bringsUntriedValues, namesHeldSecret, valuesFor, valuesWith } from "./values.ts";
 
 /** Whether a rollout lets a device install its change. While `undecided`, the device's desired state is left alone. */
 type Turn = "open" | "closed" | "undecided";
@@ -153,6 +153,16 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   // Do not send a retry to an offline device that already has this version, because it would change nothing.
   if (!isOnline && entry !== undefined && entry.version === present.version && hasAnswered(entry, report)) return;
   const put = withWorkload(deployment, view, present);
+  if (bringsUntriedValues(deployment, view)) {
+    // The workload's wave may be much wider than the secret's, so the device needs a place in both.
+    if (turns.values !== "open" || view.standing.values?.stage !== "due") return undefined;
+    // The device takes two changes at once. If it fails, blame the secret, unless the workload is new and unstable.
+    const suspect = put.suspect ?? (isStableVersion(deployment) || put.retried !== undefined ? "values" : "version");
+    return {
+      put: defined({ ...put, round: deployment.records.values?.round?.id, suspect }),
+      reliesOn: ["values", "open"],
+    };
+  }
   const isSafe = isOnline || isStableVersion(deployment) || couldWithdraw(deployment, view, put);
   return isSafe ? { put, reliesOn: ["version", "open"] } : undefined;
 }

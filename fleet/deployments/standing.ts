@@ -25,12 +25,13 @@ import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { joined } from "../display/format.ts";
 import { comebackAfter } from "../liveness/exposure.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
+import { gateOf } from "../rollout/gate.ts";
 import type { Outcome } from "../rollout/tally.ts";
-import { cohortName, type PriorState, type Process, silenceOf, type Target } from "../rollout/target.ts";
+import { cohortName, isPresent, type PriorState, type Process, silenceOf, type Target } from "../rollout/target.ts";
 import { sameJson } from "../resources/same_json.ts";
-import { secretProblemsOf } from "../secrets/device_values.ts";
+import { secretProblemsOf, type ValueSource } from "../secrets/device_values.ts";
 import { faultOf, isFailing, isSuspectUnstable, isUnstable, suspectOf } from "./blame.ts";
-import { reportedEntry } from "./entries.ts";
+import { reportedEntry, workloadEntry } from "./entries.ts";
 import { isDownOn, isUnhealthy } from "./health.ts";
 import { areValuesHeld } from "./migration.ts";
 import {
@@ -52,7 +53,7 @@ import {
   type StagedDeployment,
   type WorkloadView,
 } from "./staged_deployment.ts";
-import { isInRound, unstagedEdit, valuesFor, valuesWith } from "./values.ts";
+import { bringsUntriedValues, isInRound, unstagedEdit, valuesFor, valuesWith } from "./values.ts";
 
 export interface DeploymentStanding {
   /** Whether the device is still waiting to be sent the latest workload, secrets or labels. */
@@ -106,7 +107,8 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
   const problems = source && secretProblemsOf(resource.spec.podmanV0, source, entry?.document);
   const isDown = isDownOn(view.device.status, entry, report);
   const standing = { ...workloadStanding(resource, entry, report), isUnhealthy: isDown, version, problems };
-  if (entry === undefined || source === undefined) return standing;
+  if (source === undefined) return standing;
+  if (entry === undefined) return { ...standing, ...roundWithoutEntry(deployment, { ...view, source }, version) };
 
   const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const hasLatest = !unknown && sameJson(latest, entry.document.values);
@@ -122,6 +124,27 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
   // failure they could not fix: it still counts as failed.
   const waitsForValues = !hasLatest && (standing.outcome?.kind !== "failed" || valuesMayFix(report));
   return { ...standing, values, edit, ...waitsForValues && { isWaiting: true, outcome: undefined } };
+}
+
+/**
+ * Makes a device whose entry was lost a target of the round, if its workload would bring it an untried secret. The
+ * device joins the round only on its turn for the workload. Otherwise each rollout could fill its wave with devices
+ * that wait for the other rollout.
+ */
+function roundWithoutEntry(
+  deployment: StagedDeployment,
+  view: WorkloadView & { readonly source: ValueSource },
+  version: Target,
+): Pick<DeploymentStanding, "values" | "edit"> {
+  const { records, resource, resource: { spec }, workloadGeneration } = deployment;
+  if (!bringsUntriedValues(deployment, view)) return {};
+  if (gateOf(records.version, spec, view.device.metadata.name, version) !== "open") return {};
+  const document = workloadEntry(resource, spec, workloadGeneration);
+  const latest = valuesWith(deployment, view, spec.podmanV0);
+  const edit = isPresent(version) ? unstagedEdit(deployment, view.source, { document }, latest, true) : undefined;
+  const progress = versionProgress(deployment, view);
+  const mustWait = progress.mustWait || edit !== undefined || areValuesHeld(deployment);
+  return { values: targetOf(deployment, view, { ...progress, part: "values", mustWait }), edit };
 }
 
 function versionProgress(deployment: StagedDeployment, view: WorkloadView): Progress {

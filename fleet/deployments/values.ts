@@ -10,14 +10,16 @@ import { type DeviceEntry, stableSecrets, type ValueRound } from "../../contract
 import { sha256Hex } from "../../contracts/core/digest.ts";
 import type { DesiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
-import type { DeviceValues } from "../../contracts/containers/secrets.ts";
+import { type DeviceValues, valuesDigest } from "../../contracts/containers/secrets.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { isStable } from "../../contracts/rollouts/rollout_record.ts";
 import { memoize } from "../../lib/memoize.ts";
 import type { Change } from "../rollout/change.ts";
 import { listedIn } from "../rollout/gate.ts";
+import { sameJson } from "../resources/same_json.ts";
 import { type SecretCatalog, valueChangeText } from "../secrets/catalog.ts";
 import { changesBetween, latestValues, namedBy, valuesBeforeWave, type ValueSource } from "../secrets/device_values.ts";
+import { isBroken } from "./reports.ts";
 import {
   deploymentChange,
   isStableVersion,
@@ -54,22 +56,35 @@ export function valuesFor(
  * has, and otherwise gets the latest stable versions.
  *
  * After a restore from a backup, the device's versions can be unknown, and could be newer than the stable ones. To
- * avoid a downgrade, the device then gets the newest versions, unless their rollout is held.
+ * avoid a downgrade, the device then gets the newest versions. While their rollout is held, a working device waits, and
+ * a broken device gets the stable versions so that its fix is not delayed.
  */
 export function valuesWith(
   deployment: StagedDeployment,
-  { entry, source, unknown }: WorkloadView,
+  { entry, report, source, unknown }: WorkloadView,
   workload: PodmanV0,
 ): DeviceValues | undefined {
   const { isSecretInUse, records } = deployment;
-  if (unknown && entry?.document.values === undefined) {
+  if (unknown) {
     const { latest, stable } = valuesFor(deployment, source, workload, undefined);
-    return namesHeldSecret(deployment, latest) ? stable : latest;
+    return isBroken(report) && namesHeldSecret(deployment, latest) ? stable : latest;
   }
   const { labels, secrets } = namedBy(workload);
   if (labels.length + secrets.length === 0) return undefined;
   if (source === undefined) return entry?.document.values;
   return valuesBeforeWave(workload, source, setOf(stableSecrets(records.values)), entry?.document, isSecretInUse);
+}
+
+/**
+ * Whether the spec's workload would bring a device a secret that is not stable, and that the device does not report.
+ * That happens only after a restore: see {@link valuesWith}. The device then needs its turn in the secret's round too.
+ */
+export function bringsUntriedValues(deployment: StagedDeployment, view: WorkloadView): boolean {
+  if (view.unknown === undefined) return false;
+  const { podmanV0 } = deployment.resource.spec;
+  const values = valuesWith(deployment, view, podmanV0);
+  const { stable } = valuesFor(deployment, view.source, podmanV0, undefined);
+  return !sameJson(values, stable) && valuesDigest(values) !== view.report?.values;
 }
 
 /** Whether `values` contain a suspect version of a secret: one whose rollout was held before it became stable. */
@@ -98,7 +113,7 @@ export function isInRound({ records }: StagedDeployment, { round = 0 }: Pick<Dev
 export function unstagedEdit(
   { records: { values: record } }: StagedDeployment,
   source: ValueSource,
-  entry: DeviceEntry,
+  entry: Pick<DeviceEntry, "document" | "round">,
   latest: DeviceValues | undefined,
   isDue: boolean,
 ): ValueChange | undefined {
@@ -121,7 +136,7 @@ export function unstagedEdit(
  * Makes up an edit of one of the workload's secrets or labels, because a round must name the edit that caused it. The
  * real edit is normally found by comparing the device's old and new values. That fails if the old values were lost.
  */
-function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): ValueChange {
+function lostValue({ document }: Pick<DeviceEntry, "document">, { id: device }: ValueSource): ValueChange {
   const { labels: [label = ""], secrets: [secret] } = namedBy(document.podmanV0);
   if (secret === undefined) return { type: "label", name: label, device };
   return { type: "secret", name: secret, device, action: "removed" };

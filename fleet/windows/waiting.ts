@@ -226,10 +226,9 @@ function partsNeedingWindow(
   const isUnsent = standing.version?.toldAtMs === undefined || missed === "version";
   const workloadValues = valuesDigest(valuesWith(deployment, view, resource.spec.podmanV0));
   const latest = entry && valuesFor(deployment, source, entry.document.podmanV0, entry.document).latest;
-  return {
-    version: isUnsent && needs(deploymentChange(resource).content, workloadValues),
-    values: entry !== undefined && needs(entry.version, valuesDigest(latest)),
-  };
+  const version = isUnsent && needs(deploymentChange(resource).content, workloadValues);
+  // A device without an entry gets its secrets and labels together with the workload.
+  return { version, values: entry === undefined ? version : needs(entry.version, valuesDigest(latest)) };
 }
 
 function markUnsent(target: Target, isDue: boolean): Target {

@@ -62,3 +62,66 @@ Deno.test("a dead device that was quiet in the backup is found out one long inte
     assertEquals((await world.store.get("Device", "d1"))?.status?.liveness, liveness);
   }
 });
+
+for (const [what, content] of [["a workload that is half rolled out", 2], ["the backup's workload", 1]] as const) {
+  Deno.test(`a secret that is mistyped after a restore reaches ten devices at most, together with ${what}`, async () => {
+    await using world = new World(100);
+    const traits = { build: BUILDS[0], isOld: false, installS: 5 };
+    for (let index = 0; index < 24; index++) await world.add(`d${index}`, traits);
+    const deploy = async (content: number, soakSeconds: number) =>
+      world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", content), soakSeconds }));
+    const having = (secret: string) => [...world.machines.values()].filter((one) => one.secret === secret).length;
+    await world.startOperator();
+    await world.run(35);
+    await world.setSecret("--group edge", "first");
+    await deploy(1, 0);
+    await world.run(45);
+    const backup = world.backUp();
+    await world.setSecret("--group edge", "second");
+    await world.run(45);
+    await deploy(2, content === 2 ? 60 : 0);
+    await world.run(45);
+
+    await world.restore(backup);
+    await deploy(content, 0);
+    await world.setSecret("--group edge", "typo");
+    await world.run(35);
+    await world.startOperator();
+    await world.run(90);
+    // The backup's secret may have been revoked, so the other devices must not get that either.
+    assertEquals([having("typo"), having("second")], [10, 14]);
+
+    await world.setSecret("--group edge", "second");
+    await world.run(90);
+    const { ready } = (await world.store.get("FleetDeployment", "web"))?.status ?? {};
+    assertEquals([having("second"), ready], [24, 24]);
+  });
+}
+
+Deno.test("a retry after a restore gives no device the old secret that its report in the backup names", async () => {
+  await using world = new World(100);
+  const machine = await world.add("d1", { build: BUILDS[0], isOld: false, installS: 5 });
+  await world.startOperator();
+  await world.run(35);
+  await world.setSecret("--group edge", "first");
+  await world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", 1), soakSeconds: 0 }));
+  await world.run(45);
+  const backup = world.backUp();
+  await world.setSecret("--group edge", "second");
+  await world.run(45);
+
+  // An agent that has restarted sends heartbeats, but reports on no deployment until it has an entry.
+  machine.onBrokerRestored = () => {};
+  await world.restore(backup);
+  await world.command("apply -f -", await world.edited("deployment", { revision: 2 }));
+  await world.setSecret("--group edge", "second");
+  await world.run(35);
+  await world.startOperator();
+  const secrets = new Set<string | undefined>();
+  for (let tick = 0; tick < 12; tick++) {
+    await world.tick();
+    secrets.add(machine.secret);
+  }
+  const { ready } = (await world.store.get("FleetDeployment", "web"))?.status ?? {};
+  assertEquals([[...secrets], ready], [["second"], 1]);
+});
