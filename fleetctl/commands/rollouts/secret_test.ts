@@ -1,6 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { SECRET_VALUE_MAX_BYTES } from "../../../contracts/containers/secrets.ts";
+import { SecretStore } from "../../../fleet/secrets/secret_store.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { EXIT } from "../../errors.ts";
@@ -27,6 +28,18 @@ Deno.test("secret set warns of a group, device or registry that nothing names", 
   const login = (host: string) => runLine(fleet, `secret set --registry ${host} --username u --group edge`, input("p"));
   assertEquals((await login("registry.example")).err, "");
   assertStringIncludes((await login("index.docker.io")).err, "no image begins with index.docker.io/ yet");
+});
+
+Deno.test("a value that an earlier release has set keeps its random version when it is set again", async () => {
+  const fleet = await MemoryFleet.open();
+  const set = (value: string) => runLine(fleet, "secret set key --group edge", input(value));
+  const open = () => new SecretStore(fleet.bus).open({ type: "secret", name: "key", group: "edge" });
+  const old = { version: "0123456789abcdef", value: { base64: btoa("old") }, setAt: "2026-01-01T00:00:00.000Z" };
+  const { replace, secret } = await open();
+  await replace({ ...secret, versions: [old] });
+  assertEquals((await set("old")).out, "secret key of group edge unchanged\n");
+  for (const value of ["new", "old"]) await set(value);
+  assertEquals((await open()).secret.versions[0]?.version, old.version);
 });
 
 Deno.test("a secret keeps its last values even at their largest, and undo goes back through them", async () => {
