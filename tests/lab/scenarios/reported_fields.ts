@@ -169,6 +169,7 @@ function reportedFields(form: BinaryForm): Scenario {
         vitals: (vitals) => checkVitals(lab, vitals),
         deferred: (deferred) => check(deferred, { attemptId: is(attemptId), reason: is("OnHold"), since: isRecent }),
         blocked: is(info.blocked),
+        blockedBy: is(["link"]),
       });
     },
   };
