@@ -189,7 +189,7 @@ function workloadFields({ spec: { podmanV0 } }: FleetDeployment): Field[] {
   return [["Images", imagesOf(podmanV0).join(", ")], ["Workload", workloadVersion(podmanV0)]];
 }
 
-/** The short form of a description, for `fleetctl deployment status`. */
+/** Builds the short description of a deployment that `fleetctl deployment status` shows. */
 export function describeDeploymentProgress(deployment: FleetDeployment, canUndo: boolean): Description {
   const { metadata, spec } = deployment;
   const state = deploymentState(deployment);

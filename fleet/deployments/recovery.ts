@@ -20,8 +20,8 @@ import { entryContent, reportedEntry } from "./entries.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 
 /**
- * If a rollout starts within this many ms of the control plane resuming after a restore, devices might already run its
- * change. That is because a restore forgets recent changes, so users apply them again.
+ * How long after a restore from backup a new rollout might repeat a change that devices already run, in ms. A restore
+ * forgets recent changes, so users apply them again. The time counts from when the control plane resumes.
  */
 const REPEATED_WITHIN_MS = 24 * 3_600_000;
 

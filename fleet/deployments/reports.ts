@@ -12,7 +12,7 @@ import { isRolledBack, serviceOf } from "./rolled_back.ts";
 import type { Outcome } from "../rollout/tally.ts";
 import { SOON_AFTER_MS } from "../rollout/target.ts";
 
-/** States of a target; each target is in exactly one. */
+/** The states that a deployment can have on a device that it targets. Each device is in exactly one. */
 export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
 export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
 
@@ -21,7 +21,10 @@ export interface Report
   extends Pick<DeploymentStatus, "download" | "failedContainer" | "healthy" | "missed" | "serving"> {
   /** The generation of the desired state that this report describes. Absent if the device cannot read that state. */
   readonly generation?: number;
-  /** The digest of the container spec. This and `specRevision` are absent with an older agent or control plane. */
+  /**
+   * The digest of the container spec. With an older agent or control plane, both `version` and `specRevision` are
+   * absent.
+   */
   readonly version?: string;
   readonly specRevision?: number;
   /** The digest of the secrets and labels that the device has received for this deployment. */
@@ -121,7 +124,9 @@ export function deploymentOutcome(entry: Sent | undefined, report: Report | unde
   return { kind: state === "ready" ? "succeeded" : state, atMs, reason, error, failedContainer, serving };
 }
 
-/** Failures that say more about the device, the network or the registry than about the workload. */
+/**
+ * The failure reasons that point to the device, the network or the registry, and not to the deployment's containers.
+ */
 const BLAMELESS: ReadonlySet<string | undefined> = new Set([
   "ImageUnavailable",
   "NameTaken",

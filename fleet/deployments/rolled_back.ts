@@ -8,7 +8,7 @@
  */
 import type { DeploymentStatus, FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 
-/** The fields of a report that say what runs after a failure. */
+/** The fields of a device's report that say why a change failed, and which containers run now. */
 export type Failure = {
   readonly [Field in "error" | "failedContainer" | "healthy" | "reason" | "serving"]?:
     | DeploymentStatus[Field]
@@ -36,12 +36,12 @@ export function failedContainerOf({ error = "", failedContainer }: Failure): str
   return failedContainer ?? /^([a-z0-9-]+): /.exec(error)?.[1];
 }
 
-/** Whether the new containers are gone, and the previous ones are back. */
+/** Whether the device has removed the containers of a failed change, and restored the previous ones. */
 export function isRolledBack(failure: Failure | undefined): boolean {
   return failure !== undefined && serviceOf(failure).serving === "restored";
 }
 
-/** Whether the previous containers are back, and run well. */
+/** Whether the device has restored its previous containers after a failed change, and they are healthy. */
 export function isUpAfterRollback(failure: Failure): boolean {
   const { healthy = true, serving } = serviceOf(failure);
   return serving === "restored" && healthy;

@@ -58,9 +58,9 @@ import { bringsUntriedValues, isInRound, unstagedEdit, valuesFor, valuesWith } f
 export interface DeploymentStanding {
   /** Whether the device is still waiting to be sent the latest workload, secrets or labels. */
   readonly isWaiting: boolean;
-  /** The result of the present workload on the device. Undefined while it is pending. */
+  /** Whether the deployment's current containers have succeeded or failed on the device. Undefined while pending. */
   readonly outcome: Outcome | undefined;
-  /** Whether the deployment is down on the device, whichever workload the device has. */
+  /** Whether the deployment is down on the device, whichever version of the containers the device has. */
   readonly isUnhealthy?: boolean;
   /** The device's progress in the rollout of the workload. Undefined if the deployment no longer targets the device. */
   readonly version?: Target | undefined;
@@ -83,7 +83,7 @@ interface Progress {
   readonly isSent: boolean;
   /** Whether the device has reported on the change since it was last sent. */
   readonly isAnswered: boolean;
-  /** Whether the device has reported on the change. A retry resets `isAnswered` above, but not this flag. */
+  /** Whether the device has reported on the change. Unlike `isAnswered`, this stays true after a retry. */
   readonly isRunning: boolean;
   /** Whether the change cannot be sent now, as during a pause. */
   readonly mustWait: boolean;
@@ -112,7 +112,7 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
 
   const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const hasLatest = !unknown && sameJson(latest, entry.document.values);
-  // New secrets and labels are rolled out in waves, so the device must wait its turn unless they are known to work.
+  // The device must wait for its wave to get the latest secrets and labels, unless they are already known to work.
   const needsTurn = !hasLatest && (unknown !== undefined || !sameJson(latest, stable));
   const edit = version.isOnline && !isOnHold ? unstagedEdit(deployment, source, entry, latest, needsTurn) : undefined;
   const isSent = hasLatest && isInRound(deployment, entry);
@@ -255,8 +255,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
 /** Identifies the current run of the device's containers, so that the rollout can notice if they restart. */
 function processOf({ device: { status }, entry, info, report }: WorkloadView): Process | undefined {
   return report && {
-    // `spell` is when the device entered its current phase, here `ready`. The agent reports a container restart as a
-    // failure, which ends that phase. So a restart leads to a different `spell`.
+    // `spell` is the time at which the report's phase began. It changes when a container restarts, because the agent
+    // reports the restart as a failure, which ends the `ready` phase.
     id: report.spell ?? 0,
     // Track reboots separately. A reboot restarts the containers, but does not always change the device's report.
     boot: info?.boot,
@@ -382,8 +382,8 @@ export function canWithdraw(deployment: StagedDeployment, view: WorkloadView): b
   const { entry, report } = view;
   if (report === undefined) return entry === undefined || (isEntryUndelivered(view) && entry.ranWell.length === 0);
   const running = reportedEntry(deployment, view, report);
-  // Cancelling a change makes what the device runs now its desired state again. That is unsafe if `running.suspect` is
-  // set: the device's secrets or labels are then not known to work, or are no longer stored.
+  // To cancel a change, the operator tells the device to keep what it is running. That is unsafe if `running.suspect`
+  // is set, which means that the device's secrets or labels are unproven or no longer stored.
   const isKnown = running !== undefined && running.suspect === undefined;
   return isKnown && (isStableVersion(deployment, running.version) || running.generation === entry?.generation);
 }

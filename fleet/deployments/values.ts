@@ -35,8 +35,8 @@ import {
 const setOf = memoize((versions: readonly string[]) => new Set(versions));
 
 /**
- * Returns two sets of the secrets and labels that a device's containers use. The device gets `stable` until a rollout
- * reaches it, and `latest` from then on.
+ * Returns two versions of the secrets and labels that a device's containers use. The device gets `stable` until a
+ * rollout reaches it, and `latest` from then on.
  */
 export function valuesFor(
   { records }: StagedDeployment,
@@ -124,8 +124,8 @@ export function unstagedEdit(
     group !== undefined && !setOf(record?.round?.versions ?? []).has(version) &&
     source.catalog.ofVersion(version)?.versions[0]?.version === version
   );
-  // The running round can deliver this edit too, but only if it has not updated the device yet. An updated device is
-  // testing the values from before the edit. Its success would wrongly count for the edited values.
+  // An edited secret or label can join the rollout that is under way, unless that rollout has already updated the
+  // device. Such a device is testing the old values, and its success would wrongly count for the edited ones.
   const mayJoin = record !== undefined && !isStable(record) && entry.round !== record.round?.id &&
     !listedIn(record).taken.has(source.id);
   const edit = unlisted ?? (isDue && !mayJoin ? changes[0] ?? lostValue(entry, source) : undefined);
@@ -190,9 +190,9 @@ export function valuesChange(deployment: StagedDeployment, round: ValueRound): C
     identity: sha256Hex(`values ${round.id}`),
     content: `values.${round.since}`,
     summary: undefined,
-    // Devices can get the new secrets and labels together with new containers, which can leave this round with no
-    // device to update. The containers' rollout then tests the secrets and labels too. So once the containers have
-    // worked, this round can succeed without any device of its own.
+    // New secrets and labels can reach the devices together with new containers, whose rollout then tests both. That
+    // can leave the rollout of the secrets and labels with no device to update. It can still succeed, once the
+    // containers have worked.
     needsNoTargets: hasWorked || isStableVersion(deployment),
   };
 }

@@ -14,7 +14,7 @@ import { isRolledBack, isUpAfterRollback } from "../deployments/rolled_back.ts";
 
 type Row = ResourceRow<Device>;
 
-/** A container on a device. `fleetctl get devices --containers -o json` prints it as it is. */
+/** A container on a device, in the form that `fleetctl get devices --containers -o json` prints. */
 export type DeviceContainer = DeploymentStatus["containers"][number] & {
   readonly device: string;
   readonly deployment: string;

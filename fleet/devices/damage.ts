@@ -23,7 +23,7 @@ interface DamageFacts {
   readonly upgrade: Pick<UpgradeReport, "error" | "reason" | "receivedAtMs"> | null;
 }
 
-/** The damage to show, if there is any. */
+/** Returns the warning about a corrupted agent binary. Undefined if there is none, or if it has expired. */
 export function recentDamage(facts: DamageFacts): Damage | undefined {
   const damage = reportedDamage(facts) ?? rememberedDamage(facts);
   return damage !== undefined && facts.nowMs < damage.shownUntilMs ? damage : undefined;

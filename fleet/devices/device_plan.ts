@@ -106,7 +106,7 @@ export interface ReleaseFacts {
   readonly gate?: (release: AgentRelease, candidate: Candidate) => Gate;
 }
 
-/** The writes that a device needs. */
+/** What the operator must write for one device: its next status, and any change to its upgrade request. */
 export interface DevicePlan {
   readonly status: DeviceStatus;
   /**
@@ -243,8 +243,7 @@ function decideAtGate(gate: Gate, heartbeat: HeartbeatReport | null, facts: Atte
  * although it does not run the release's version.
  */
 function awaitingRepairReport(decision: AttemptDecision, replacedAtMs: number | null, nowMs: number): AttemptDecision {
-  // The delay counts from `replacedAtMs`. That time can lie in the future if the NATS server's clock was set back, so
-  // use the absolute difference.
+  // Use the absolute difference, because `replacedAtMs` can lie in the future if the NATS server's clock was set back.
   const isOver = replacedAtMs === null || Math.abs(nowMs - replacedAtMs) >= DEVICE_INFO_SETTLE_MS;
   if (decision.write === null || isOver) return decision;
   return { ...decision, write: null, recheckAtMs: replacedAtMs + DEVICE_INFO_SETTLE_MS };

@@ -30,7 +30,7 @@ export interface TimedState {
   readonly state: DeviceState;
   /** From when the device counts as down or silent. Absent if it has never reported. */
   readonly fromMs?: number;
-  /** Why the device is expected to be offline. With an excuse, it counts as `excused` until the time `fromMs` above. */
+  /** Why the device is expected to be offline. If set, the device counts as `excused` until `fromMs`. */
   readonly excuse?: "usualHours" | "intermittent";
 }
 
@@ -52,7 +52,7 @@ export function timedState(device: Device): TimedState {
   return { state: "silent", fromMs: offSinceMs };
 }
 
-/** The state of a device at this time. */
+/** Returns whether a device is `up`, `down`, `silent` or `excused` at the time `nowMs`. */
 export function deviceStateAt(device: Device, nowMs: number): DeviceState {
   const { excuse, fromMs = 0, state } = timedState(device);
   return excuse !== undefined && nowMs < fromMs ? "excused" : state;

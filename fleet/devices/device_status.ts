@@ -69,7 +69,7 @@ export interface DeviceStatusFacts {
   readonly conditions: readonly ConditionInput[];
 }
 
-/** The next status. It changes only when something meaningful has happened, never for a routine heartbeat. */
+/** Computes a device's next status. Only meaningful events change the status, and a routine heartbeat never does. */
 export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: DeviceStatusFacts): DeviceStatus {
   const { desired, failures, info, liveness, vitals } = facts;
   const conditions = nextConditions(previous?.conditions, facts.conditions, facts.nowMs, facts.generation);

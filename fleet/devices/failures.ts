@@ -31,7 +31,7 @@ import { conditionOf } from "../resources/conditions.ts";
 import { countsAsFailure } from "../releases/attempt.ts";
 import { releaseTarget } from "../releases/desired_release.ts";
 
-/** The failures recorded in a device's status. */
+/** The failed agent upgrades that a device's status records. */
 export interface FailureMemory {
   readonly failedIdentities: readonly string[];
   readonly notRetried: readonly string[];
@@ -43,7 +43,7 @@ export type FailureReport = Pick<
   "phase" | "reason" | "releaseIdentity" | "targetVersion" | "artifactSha256"
 >;
 
-/** Whether the artifact did not arrive, or arrived with the wrong bytes. */
+/** Whether an upgrade failed because the agent's binary could not be downloaded, or had the wrong content. */
 function isFetchFailure(reason: string | undefined): boolean {
   return reason !== undefined && (reason.startsWith("Fetch") || reason === "DigestMismatch" || reason === "ByteLimit");
 }

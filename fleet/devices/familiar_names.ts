@@ -31,7 +31,10 @@ export function hostAndSiteColumns<Row>(deviceOf: DeviceOf<Row>): Column<Row>[] 
   return columns.map((column) => ({ ...column, isSparse: true }));
 }
 
-/** A text that sorts by site and then by host name, with `till-2` before `till-10`, and with unknown names last. */
+/**
+ * Returns a key that sorts devices by site and then by host name. `till-2` precedes `till-10`, and unknown names come
+ * last.
+ */
 export function siteAndHostKey(device: Device | undefined): string {
   const text = [siteOf(device), hostOf(device)].map((name) => name ?? "\uffff").join(" ");
   return text.toLowerCase().replaceAll(/\d+/g, (digits) => digits.padStart(10, "0"));

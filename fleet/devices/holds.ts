@@ -19,7 +19,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 const HOLD_RECHECK_MAX_MS = 600_000;
 
 export interface ActiveHold extends DeviceHold {
-  /** Whether the hold was set on the device. Such a hold can be ended early only there. */
+  /** Whether the hold was set on the device itself. Such a hold can be ended early only on that device. */
   readonly isLocal: boolean;
 }
 

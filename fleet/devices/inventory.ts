@@ -22,7 +22,7 @@ export function machineColumns<Row>(inventoryOf: (row: Row) => Inventory | undef
   ];
 }
 
-/** The program that must be upgraded before the device reports its whole inventory, if any. */
+/** Returns which program, the agent or the updater, is too old to report the device's whole inventory, if any. */
 export function tooOldForInventory(status: DeviceStatus | undefined): "agent" | "updater" | undefined {
   if (status?.agentVersion === undefined) return undefined;
   if (status.inventory === undefined) return "agent";

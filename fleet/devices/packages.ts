@@ -48,7 +48,7 @@ export interface PackageAnswer {
   readonly matches: PackageVersions;
   /** How many devices match, have another version, lack the package, and have not reported. */
   readonly summary: string;
-  /** Set if the query probably does not mean what its author wanted. */
+  /** A warning that the query probably does not mean what the user intended. */
   readonly warning: string | undefined;
 }
 

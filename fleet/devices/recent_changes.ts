@@ -26,7 +26,7 @@ export const SYSTEM_SUBJECT = "system";
 const SYSTEM_UPGRADE_SPAN_MS = 15 * 60_000;
 
 export interface RecentChange {
-  /** What was changed, named as in a finding: `deployment/web`. */
+  /** What was changed, such as `deployment/web` or `system`. */
   readonly subject: string;
   /** Describes the change, such as `version 1.2.0 of release/agent`. */
   readonly title: string;
@@ -39,7 +39,7 @@ export interface RecentChange {
 
 type Installed = Omit<RecentChange, "beforeMs">;
 
-/** What the history says about one deployment. */
+/** A deployment's past rollouts and edits. */
 interface DeploymentHistory {
   /** The deployment's rollouts, newest first. */
   readonly rollouts: readonly RolloutHistoryRecord[];
@@ -138,7 +138,10 @@ function switchedAtMs({ entry, status }: DeploymentOnDevice, { absences = [] }: 
   return Math.min(absence ? Date.parse(absence.until) : sentAtMs, status.receivedAtMs - phaseAgeMs);
 }
 
-/** Changes since `fromMs` count as recent. `atMs` is when the device last replaced the deployment's containers. */
+/**
+ * The two times that decide which changes of a deployment are recent. Changes count from `fromMs` on. `atMs` is when
+ * the device last replaced the deployment's containers.
+ */
 interface Period {
   readonly fromMs: number;
   readonly atMs: number;

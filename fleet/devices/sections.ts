@@ -103,7 +103,7 @@ function postMortemSection(postMortem: PostMortem): Block {
   return section("Post-mortem", { fields }, section("Last lines", { lines: lastLines }));
 }
 
-/** The running or latest upgrade in full, and the others as one row each. */
+/** Describes a device's system upgrades: the running or latest one in full, and the others as one table row each. */
 function systemUpgradeBlocks({ device, systemUpgrades: { found: tasks, problem }, nowMs }: DeviceDetails): Block[] {
   if (problem !== undefined) return [problemBlock("unavailable", problem)];
   const found = tasks.filter(({ isReboot }) => !isReboot);

@@ -48,7 +48,7 @@ interface InterruptedSequence {
   readonly alternations: number;
 }
 
-/** Adds a heartbeat. `history` is undefined before the first. */
+/** Returns a device's heartbeat history with `beat` added. `history` is undefined for the first heartbeat. */
 export function nextBeatHistory(history: BeatHistory | undefined, beat: Beat): BeatHistory {
   if (history === undefined || continues(history.last, beat)) return { last: beat, watch: null };
   return { last: beat, watch: nextInterruptedSequence(history, beat) };

@@ -71,13 +71,16 @@ export interface HeartbeatReport {
   readonly loginInClear?: true;
   readonly credentialsExpireAt?: string;
   readonly fullDisks?: string[];
-  /** How full the disk is. `over` sets the warning `diskNearlyFull`. `near` neither sets nor clears it. */
+  /**
+   * Whether disk use is `near` or `over` the warning threshold. `over` sets `diskNearlyFull` in the device's status,
+   * and `near` leaves that warning as it is.
+   */
   readonly diskLevel?: "near" | "over";
   readonly diskUse?: DiskUse;
   readonly memoryLow?: true;
   readonly tooHot?: true;
   readonly clockWrong?: true;
-  /** The agent has been running for so long that it is not in a restart loop. */
+  /** Set if the agent has run long enough to rule out a restart loop. */
   readonly isSteady?: true;
 }
 

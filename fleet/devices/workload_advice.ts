@@ -58,7 +58,7 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   InvalidWorkload: {
     steps: [commandStep("find the error in the manifest", shell`fleetctl apply --dry-run -f DEPLOYMENT.yaml`)],
   },
-  // This advice does not say "keeps retrying", because the agent does not rerun a one-off container that has failed.
+  // Omit `retries`, because the agent does not rerun a one-off container that has failed.
   ContainerFailed: { steps: INSPECT_CONTAINERS.steps },
   RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
   SecretMissing: { steps: missingSecretSteps([], []), retries: true },

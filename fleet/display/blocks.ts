@@ -6,7 +6,7 @@
  */
 import { type Step, stepText } from "./suggestions.ts";
 
-/** What a colour means. The renderer picks the colour. */
+/** The meaning that a text's colour should convey. The renderer picks the actual colour. */
 export type Tone = "good" | "busy" | "bad" | "faint" | "strong";
 
 export interface Cell {
@@ -45,7 +45,7 @@ export interface Column<Row> {
   readonly isSparse?: boolean;
 }
 
-/** The columns that a screen shows for these rows, if it has the room. */
+/** Returns the columns to show for these rows, in screen order, assuming that the screen is wide enough. */
 export function shownColumns<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): Column<Row>[] {
   return inScreenOrder(filledColumns(columns, rows));
 }

@@ -18,7 +18,10 @@ export interface FieldChange {
   readonly to?: unknown;
 }
 
-/** Compares two JSON values at `path`. Changes come in the order of `to`, followed by the removals. */
+/**
+ * Lists the fields that differ between two JSON values, in the order of `to`. Removed fields come last. `path` is the
+ * prefix of each field's path.
+ */
 export function fieldChanges(from: unknown, to: unknown, path: string): FieldChange[] {
   if (from === undefined && to === undefined) return [];
   // Artifacts and containers are listed individually, even when they are new.

@@ -75,7 +75,7 @@ export function withDetail(text: string, detail: string | undefined): string {
   return detail === undefined ? text : `${text} (${detail})`;
 }
 
-/** `rolledBack` becomes `rolled-back`. */
+/** Converts camel case to kebab case: `rolledBack` becomes `rolled-back`. */
 export function toKebabCase(name: string): string {
   return name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 }

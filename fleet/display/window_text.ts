@@ -15,8 +15,8 @@ import { commandStep, rolloutAction } from "./suggestions.ts";
 export function windowFields({ spec, status }: FleetDeployment): Field[] {
   if (spec.window === undefined) return [];
   const { days, end, start, timeZone = "each device's time zone" } = spec.window;
-  // `skipWindowFor` lets a container change start outside the change window. It has no effect on the rollout of an
-  // edited secret or label (`valueChange`), so do not mention it then.
+  // Do not show the change window as skipped while an edited secret or label (`valueChange`) rolls out, because
+  // `skipWindowFor` applies only to a change of containers.
   const isSkipped = status?.valueChange === undefined && spec.skipWindowFor === workloadVersion(spec.podmanV0);
   const skipped = isSkipped ? "; skipped for this workload" : "";
   const valuesBefore = status?.valueChange && spec.skipWindowForValuesBefore;
@@ -46,7 +46,7 @@ export function openingLines({ noTimeZone, openings, waiting }: WindowStatus): s
   return others > 0 ? [...lines, `${counted(others, "device")} in other time zones`] : lines;
 }
 
-/** Advises on the devices that wait for a change window and need someone to act. */
+/** Returns advice about devices that will keep waiting for a change window unless someone acts. */
 export function windowAdvice(status: WindowStatus | undefined): Advice[] {
   const advice = (code: string, named: NamedDevices | undefined, problem: string, step: string): Advice[] => {
     if (named === undefined) return [];

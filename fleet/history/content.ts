@@ -20,7 +20,7 @@ export function versionOf(content: VersionContent): string {
   return "podmanV0" in content ? workloadVersion(content.podmanV0) : content.version;
 }
 
-/** Whether devices would run the same agent or workload. The URLs of an agent's binaries do not count. */
+/** Whether two versions would make devices run the same agent or containers. Download URLs are ignored. */
 export function isSameVersion(a: VersionContent, b: VersionContent): boolean {
   const binaries = (content: VersionContent) =>
     "artifacts" in content ? content.artifacts.map(({ arch, form, sha256 }) => [arch, form, sha256].join()).sort() : [];

@@ -20,7 +20,9 @@ import type { Change } from "../rollout/change.ts";
 
 interface StagedDefinition {
   readonly noun: StagedNoun;
-  /** The word in messages for what is rolled out. `attemptNoun` below is the word for installing it on one device. */
+  /**
+   * What messages call the thing that is rolled out. `attemptNoun` is what they call its installation on one device.
+   */
   readonly contentNoun: "version" | "workload";
   readonly attemptNoun: "upgrade" | "change";
   /** The resource name that examples in help texts use. */
@@ -91,7 +93,7 @@ export async function withFailureAdvice(
   return { ...description, advice: withoutRepeats([...await causeAdvice(deployment, fleet), ...description.advice]) };
 }
 
-/** Counts a resource's targets by state. Those that are `waiting` have not been given the change. */
+/** Counts the devices of a release or deployment by state. `waiting` devices have not been sent the change yet. */
 export function targetCounts({ status }: StagedResource): Record<"waiting" | "running" | "failed", number> {
   if (status === undefined) return { waiting: 0, running: 0, failed: 0 };
   if ("current" in status) {

@@ -80,7 +80,7 @@ function longAbsencesOf({ absences = [], earlierAbsences = [] }: DeviceStatus): 
   return [...earlierAbsences, ...absences];
 }
 
-/** The recorded absences of any length that ended after a time, oldest first. */
+/** Lists a device's offline periods, long and short, that ended after `sinceMs`, oldest first. */
 export function absencesSince(status: DeviceStatus, sinceMs: number): { fromMs: number; untilMs: number }[] {
   // No offline period should end after `livenessSince`, the device's latest change of state. One that does was recorded
   // before the NATS server's clock was set back, and is ignored.

@@ -18,9 +18,9 @@ import { extraSilenceMs } from "./liveness.ts";
 export const SOON_AFTER_MS = 3_600_000;
 
 /**
- * Sets the length of the *probation*: the time for which a device must stay online after it reconnects. For example, a
- * device that lasted 10 minutes with a change before it went offline must then last 20. The margin is needed because a
- * fault does not always take equally long to strike.
+ * A device that went offline after a change must, once back, stay online this many times as long as it lasted before.
+ * That time is its *probation*: a device that lasted 10 minutes must then last 20. The margin is needed because a fault
+ * does not always take equally long to strike.
  */
 const PROBATION_FACTOR = 2;
 
@@ -28,7 +28,7 @@ const PROBATION_FACTOR = 2;
 export interface Comeback {
   readonly leftAtMs: number;
   readonly backAtMs: number;
-  /** When the device's time online since the change adds up to one hour. That moment can be in the past. */
+  /** When the device has been, or will have been, online for a total of one hour since the change. */
   readonly hourEndsMs: number;
   /** Until when the device must stay online to show that the change does not take it offline again. */
   readonly probationEndsMs: number;

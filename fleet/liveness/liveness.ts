@@ -46,7 +46,7 @@ export function staleAtMs(heard: HeartbeatTime): number {
 /** The heartbeat interval and the timeouts that decide whether a device is online, in ms. */
 export interface LivenessBounds {
   readonly heartbeatIntervalMs: number;
-  /** Silence after which a device is `Stale`. */
+  /** A device becomes `Stale` when it has sent no heartbeat for this long. */
   readonly staleAfterMs: number;
   /** An offline device becomes `Lost` when its agent upgrade has made no progress for this long. */
   readonly lostAfterMs: number;

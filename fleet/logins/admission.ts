@@ -63,7 +63,7 @@ export async function approve(
   if (admittedIds.has(deviceId)) throw refusal(`another key logs in as ${deviceId}; ${ifReflashed}`);
   if (await REVOCATIONS.get(bucket, deviceId) !== null) throw refusal(`${deviceId} is revoked`);
   const device = await store.get("Device", deviceId);
-  // The Device records a revocation too. Check it, in case the logins bucket has been lost or restored from a backup.
+  // Also look for a revocation in the Device resource, in case the logins bucket was lost or restored from a backup.
   if (device?.spec.retired?.revokedAt !== undefined) {
     throw refusal(`${deviceId} is revoked; repeat 'fleetctl device revoke' for it, or undo that with 'unrevoke'`);
   }

@@ -21,7 +21,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { admittedAs, type KeyRecord, KEYS, needsApproval, type RevocationRecord, type Stored } from "./records.ts";
 import { revokedSince } from "./revocations.ts";
 
-/** What is stored under one device id. */
+/** The Device resource, login keys and revocation that are stored for one device id. */
 export interface DeviceRecords {
   readonly id: string;
   readonly device: Device | null;
@@ -33,7 +33,10 @@ export interface Handover {
   readonly successor: Stored<KeyRecord>;
   /** The device's previous login keys, which the new key replaces. */
   readonly replaced: readonly Stored<KeyRecord>[];
-  /** True if the new key already has the old device's id. All that remains is to remove the id that it joined under. */
+  /**
+   * True if the new machine's key already has the old device's id. It only remains to remove the id that the machine
+   * got when it joined.
+   */
   readonly isDone: boolean;
   /** When the old device's id was revoked. Undefined if it is not revoked. */
   readonly revokedAt: string | undefined;
@@ -47,8 +50,8 @@ const isOnline = ({ device }: DeviceRecords) => device?.status?.liveness === "On
  */
 export function successorKeys(old: DeviceRecords, fresh: DeviceRecords): Stored<KeyRecord>[] {
   const usableKeys = ({ keys }: DeviceRecords) => keys.filter(({ record }) => record.replacedAt === undefined);
-  // The ids are equal if the server was restored from a backup taken before the device was replaced. The new machine
-  // already uses the old id, but its key needs approval again.
+  // The old and new ids are equal if the server was restored from a backup taken before the device was replaced. The
+  // new machine already uses the old id, but its key needs approval again.
   if (old.id === fresh.id) return usableKeys(fresh).filter(({ record }) => needsApproval(record));
   return fresh.keys.length > 0
     ? usableKeys(fresh)

@@ -136,7 +136,7 @@ export interface Stored<T> {
   readonly revision: number;
 }
 
-/** The records of one kind, each under the key `<kind>.<name>`. */
+/** Reads and writes one kind of login record, such as join tokens. Each is stored under the key `<kind>.<name>`. */
 export class Records<T> {
   readonly filter: string;
   readonly #prefix: string;
@@ -241,7 +241,7 @@ export function needsApproval({ state }: KeyRecord): boolean {
   return state === "waiting" || state === "returning";
 }
 
-/** Why a token lets no further device join, or null. */
+/** Returns why a join token admits no more devices, or null if it still admits them. */
 export function tokenRefusal(token: TokenRecord, nowMs: number) {
   if (token.revokedAt !== undefined) return "TokenRevoked";
   if (token.expiresAt !== undefined && Date.parse(token.expiresAt) <= nowMs) return "TokenExpired";

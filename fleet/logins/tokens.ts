@@ -57,7 +57,7 @@ export interface Extension {
 }
 
 /**
- * Returns a token's record with the extension applied.
+ * Returns a join token's record with a later expiry or more uses.
  *
  * @throws {FleetError} `E_STATE` if the token is revoked, or would let fewer devices join than before
  */

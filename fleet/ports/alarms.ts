@@ -47,14 +47,14 @@ export type RefusingToken = Decoded<typeof refusingToken>;
 
 const SHAPES = {
   /**
-   * A backup is being or has been restored, and the restore hold stops `fleet-operator` from writing. Clients read this
-   * alarm if they lack the permission to ask the NATS server about the restore.
+   * `fleet-operator` has stopped writing, because a backup is being restored or has just been restored. Clients read
+   * this alarm if they lack the permission to ask the NATS server about the restore.
    */
   hold: object({ hold: oneOf(["restoring", "restored"]) }),
   standby: object({ reason: detail, remedy: detail, since: instant }),
   lost: object({ devices: missing, deployments: missing }),
   disk: object({ problem: detail, since: instant }),
-  /** Kubernetes refuses the statuses that the operator writes, so the stored ones are out of date. */
+  /** Kubernetes rejects the operator's status updates, so the stored statuses are out of date. */
   statuses: object({ problem: detail, since: instant }),
   buckets: object({ unavailable: list(shortText, BUCKETS_MAX) }),
   joins: object({
@@ -62,7 +62,7 @@ const SHAPES = {
     returning: missing,
     unconfirmedTokens: integer(0),
     notEvicted: optional(missing),
-    /** The join tokens with which the most devices are being refused. */
+    /** The join tokens that are turning away the most devices. */
     refusing: optional(list(refusingToken, ALARM_NAMES_MAX)),
   }),
   /**
@@ -77,8 +77,8 @@ const SHAPES = {
    */
   backup: object({ since: instant }),
   /**
-   * A NATS cluster stores its heartbeat bucket in memory instead of on disk. If one server restarts while another is
-   * down, every device then looks offline.
+   * Raised if a NATS cluster keeps its heartbeat bucket in memory instead of on disk. If one server then restarts while
+   * another is down, every device looks offline.
    */
   heartbeats: object({}),
   replicas: object({

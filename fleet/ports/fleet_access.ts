@@ -206,7 +206,7 @@ export interface FleetAccess {
   operatorInfo(): Promise<Reported<OperatorInfo>>;
   info(deviceId: string): Promise<Reported<DeviceInfo>>;
   heartbeat(deviceId: string): Promise<Reported<Heartbeat>>;
-  /** When the broker received the latest heartbeat of these devices, and possibly of others. */
+  /** Reads when the broker received each of these devices' latest heartbeat. The result can include other devices. */
   heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, HeartbeatTime>>>;
   upgradeStatus(deviceId: string): Promise<Reported<AgentUpgradeStatus>>;
   upgradeIntent(deviceId: string): Promise<Reported<AgentUpgradeAttempt>>;
@@ -218,14 +218,14 @@ export interface FleetAccess {
   /** The latest reports of every device whose device info is readable, by device id. */
   deviceReports(): Promise<Listing<ReadonlyMap<string, DeviceReport>>>;
   imageGroups(): Promise<Listing<readonly ImageGroup[]>>;
-  /** By device id: the installed versions of a source package, for every device that has reported them. */
+  /** Reads the installed versions of a Debian source package, by device id, for every device that has reported them. */
   packageVersions(name: string): Promise<Listing<ReadonlyMap<string, readonly string[]>>>;
   /**
    * Reads what devices should run and what they report, for one device or one deployment. The result is sorted by
    * device, then by deployment UID.
    */
   deployments(scope: DeploymentScope): Promise<Listing<readonly DeploymentOnDevice[]>>;
-  /** By device id: the readable statuses of these devices, sorted by deployment name. */
+  /** Reads these devices' deployment statuses, by device id and sorted by deployment name. Skips unreadable ones. */
   deploymentStatuses(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, readonly ReceivedStatus[]>>>;
   /**
    * Returns a function that works like {@link deploymentStatuses}, for clients that read repeatedly. The function
@@ -244,27 +244,27 @@ export interface FleetAccess {
   taskHistory(): Promise<TaskHistory>;
   /** When the broker received the latest heartbeat of any operator. Older operator versions send none. */
   operatorHeartbeatTime(): Promise<Listing<number | undefined>>;
-  /** The rollouts of one release name, or of all, newest first. */
+  /** Reads a release's rollout history, newest first. Omit `name` to read all releases. */
   rollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
   /** The recorded changes of a release, in no particular order. */
   releaseChanges(name: string): Promise<History<ReleaseChangeRecord>>;
   /** Reads the stored progress of a resource's latest rollout. All operator processes work from this record. */
   rolloutRecord(kind: StagedKind, name: string): Promise<Reported<RolloutRecord>>;
-  /** The record of the rollout of a deployment's secrets and labels. */
+  /** Reads the stored progress of the rollout of a deployment's secrets and labels. */
   valuesRecord(name: string): Promise<Reported<RolloutRecord>>;
   /**
    * A resource's stable versions, newest first. `found` is undefined if no list is stored for this UID (older operator
    * versions store none), or if the list cannot be read, in which case `problem` says why.
    */
   stableVersions(kind: StagedKind, name: string, uid: string): Promise<Listing<readonly StableVersion[] | undefined>>;
-  /** The rollouts of one deployment name, or of all, newest first. */
+  /** Reads a deployment's rollout history, newest first. Omit `name` to read all deployments. */
   deploymentRollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
+  /** Reads the recorded changes of a deployment's spec, secrets and labels, in no particular order. */
+  deploymentChanges(name: string): Promise<History<DeploymentChangeRecord>>;
   /**
    * Reads a deployment's stable versions, newest first, from the list that older operator versions stored.
    * {@link stableVersions} reads the current format.
    */
-  deploymentChanges(name: string): Promise<History<DeploymentChangeRecord>>;
-  /** Reads a deployment's stable versions, newest first, in the format that preceded {@link stableVersions}. */
   goodWorkloads(name: string, uid: string): Promise<Listing<readonly DesiredDeployment[]>>;
   /**
    * Records a change in the history. Replaces the operator's record of the same change, which has no author. Unlike the

@@ -22,7 +22,7 @@ import type { WatchProgress } from "../../lib/bus/watch_progress.ts";
  */
 export const CONFLICT_RETRIES_MAX = 16;
 
-/** The stored resource of each kind. */
+/** Maps each resource kind to the type of its stored resources. */
 export interface ResourceOf {
   readonly Device: Device;
   readonly AgentRelease: AgentRelease;
@@ -36,11 +36,11 @@ export interface UnreadableResource<K extends ResourceKind = ResourceKind>
   extends StoredResource<K, Readonly<Record<string, unknown>>, NonNullable<ResourceOf[K]["status"]>> {
   /** Names the field that cannot be decoded, and says what is wrong with it. */
   readonly problem: string;
-  /** The dotted path of that field. */
+  /** The dotted path of the field that cannot be decoded. */
   readonly field?: string | undefined;
 }
 
-/** What a writer supplies. The store assigns the uid, versions and times. */
+/** The fields needed to create or replace a resource. The store assigns the uid, versions and times. */
 export interface ResourceInput<K extends ResourceKind> {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -108,7 +108,7 @@ export interface ChangesSpan {
   readonly cachedVersions?: () => Iterable<readonly [name: string, resourceVersion: string | undefined]>;
 }
 
-/** Resources by kind and name. */
+/** Stores the fleet's resources, which are addressed by kind and name. */
 export interface ResourceStore {
   /** Set if the store is a Kubernetes namespace. */
   readonly namespace?: string | undefined;
@@ -130,7 +130,11 @@ export interface ResourceStore {
     span: ChangesSpan,
     onEvent: (event: StoreChange<K>) => void,
   ): Promise<void>;
-  /** One resource, or null. @throws `E_STORE_MALFORMED` when the document cannot be read */
+  /**
+   * Reads one resource. Returns null if it does not exist.
+   *
+   * @throws `E_STORE_MALFORMED` when the document cannot be read
+   */
   get<K extends ResourceKind>(kind: K, name: string): Promise<ResourceOf[K] | null>;
   /** Creates a resource. Fails with `exists` if the name is taken. */
   create<K extends ResourceKind>(kind: K, input: ResourceInput<K>): Promise<StoreWrite<K>>;
@@ -189,6 +193,6 @@ export interface ResourceStore {
   close?(): void;
 }
 
-/** The kinds that are rolled out. */
+/** The resource kinds whose changes reach devices through a rollout. */
 export type StagedKind = "AgentRelease" | "FleetDeployment";
 export type StagedResource = ResourceOf[StagedKind];

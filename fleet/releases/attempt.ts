@@ -47,7 +47,7 @@ export const DESIRED_REASONS = [
   "Upgrading",
   /** The upgrade failed before the old agent was replaced. It is not retried. */
   "Failed",
-  /** The release was started and rolled back, and is not retried. */
+  /** The new agent was started and then rolled back. The upgrade is not retried. */
   "RolledBack",
   /** The device's report of its agent version and architecture is missing or malformed. */
   "NoDeviceInfo",
@@ -102,7 +102,7 @@ export interface IntentFacts {
   } | null;
 }
 
-/** The parts of an upgrade status that the decision needs. */
+/** The parts of a device's upgrade report that are needed to decide whether to request an upgrade. */
 export interface UpgradeFacts {
   readonly attemptId?: string;
   readonly rejectedRevision?: number;
@@ -252,7 +252,8 @@ function isOfSameBytes(upgrade: PastAttempt, { spec, artifact }: Target): boolea
 }
 
 /**
- * Whether a failure counts against the release. A withdrawn attempt never ran, and a damaged file is the disk's fault.
+ * Whether a failed upgrade counts against the release. It does not if the upgrade was withdrawn before it ran, or if
+ * the disk damaged the agent's file.
  */
 export function countsAsFailure(reason: string | undefined): boolean {
   return reason !== "Withdrawn" && reason !== "AgentDamaged";
@@ -310,8 +311,8 @@ function isIntentPending({ intent, upgrade }: AttemptFacts): boolean {
 }
 
 /**
- * Decides for a device whose upgrade to the desired release is pending or running. Returns null for other devices, so
- * that the caller goes on to its next check.
+ * Decides what to do with a device whose upgrade to the desired release is pending or running. Returns null for other
+ * devices, so that the caller goes on to its next check.
  */
 function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): AttemptDecision | null {
   const { intent, upgrade } = facts;

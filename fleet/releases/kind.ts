@@ -136,9 +136,9 @@ export function releaseState(release: AgentRelease) {
 export function releaseProgress(release: AgentRelease): Progress {
   const state = releaseState(release);
   if (state === "Complete") return "done";
-  // A release in the state `Conflict` is not blocked if it is also progressing, because that state can be outdated. A
-  // conflict means that two releases target a device with the same priority. After a user fixes it, the state stays
-  // until the operator process has revisited the affected devices.
+  // Do not report a release as blocked by a `Conflict` while it is also progressing. `Conflict` means that two releases
+  // target a device with the same priority. After a user fixes that, the state stays until the operator has revisited
+  // the affected devices.
   const isProgressing = release.status?.conditions?.some(({ type, status }) =>
     type === "Progressing" && status === "True"
   );
@@ -160,7 +160,7 @@ function currentText({ replaced, status }: ResourceRow<AgentRelease>): string | 
   return status && `${status.current}/${status.targets}`;
 }
 
-/** The counts that need someone's attention. */
+/** The device counts in a release's status that indicate a problem. */
 const PROBLEMS = ["failed", "rolledBack", "quarantined", "lost", "ineligible"] as const;
 
 /** How many target devices have not started upgrading. It is computed, because the status does not store it. */
@@ -231,7 +231,7 @@ function progressFields({ spec, status }: AgentRelease): Field[] {
   return [...rolloutFields(spec, status?.rollout), ["Downloaded", downloaded]];
 }
 
-/** The short form of a description, for `fleetctl release status`. */
+/** Builds the short description of a release that `fleetctl release status` shows. */
 export function describeReleaseProgress(stored: AgentRelease, canUndo: boolean): Description {
   const { status: _outdated, ...unprocessed } = stored;
   const release: AgentRelease = releaseState(stored) === "New" ? unprocessed : stored;

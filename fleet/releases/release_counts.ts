@@ -16,7 +16,10 @@ import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
  */
 export const DOWNLOAD_COUNTED_MAX_BYTES = 4_096 * 1_024 * 1_024;
 
-/** States of a target; each target is in exactly one. `pending` has no count of its own in a release's status. */
+/**
+ * The states that a release can have on a device that it targets. Each device is in exactly one. A release's status has
+ * a count for every state except `pending`.
+ */
 export const TARGET_STATES = [
   "current",
   "upgrading",
@@ -154,7 +157,7 @@ export function releaseStanding(device: Device | undefined, release: string): St
   return state === "ineligible" ? { counts } : { counts, device, outcome: releaseOutcome(status) };
 }
 
-/** A tally for each release, kept only while it has devices. */
+/** Keeps separate device counts for each release, and drops them once the release has no devices. */
 class Tallies<Count extends string = never> {
   readonly #tallies = new Map<string, Tally<Count>>();
 

@@ -10,7 +10,7 @@ import { Tally } from "../rollout/tally.ts";
 import { type ReleaseTarget, releaseTarget } from "./desired_release.ts";
 import { type ReleaseCount, releaseStanding, targetState } from "./release_counts.ts";
 
-/** Counts the targets of these releases in one walk over the fleet. A release without targets is left out. */
+/** Counts each release's devices by state, in one pass over the fleet. Omits releases that target no device. */
 export function releaseRolloutCounts(
   releases: readonly AgentRelease[],
   devices: Iterable<Device>,

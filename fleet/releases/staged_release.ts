@@ -62,13 +62,16 @@ export const releaseChange = memoize(({ metadata, spec, spec: { version }, statu
   summary: summaryIn({ metadata, status }),
 }));
 
-/** Returns the device's last agent upgrade as a list of one, if it is switching agents or has succeeded. */
+/**
+ * Returns the device's last agent upgrade as a one-item list. The list is empty unless that upgrade has succeeded, or
+ * is in the middle of switching agents.
+ */
 export function takenUpgrade(status: DeviceStatus | undefined): TakenChange[] {
   const atMs = agentChangedAtMs(status);
   return atMs === undefined ? [] : [{ subject: SUBJECT, content: status?.upgrade?.targetVersion ?? "", atMs }];
 }
 
-/** Whether a target can start an upgrade now. */
+/** Whether a device can start an upgrade now: it is online and not on hold. */
 export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReason"> | undefined): boolean {
   return status?.liveness === "Online" && status.desiredReason !== "OnHold";
 }
@@ -95,7 +98,7 @@ export function candidateOf(
   };
 }
 
-/** Where a device stands with a release. Undefined if it is not a target. */
+/** Describes a device's progress in a release's rollout. Undefined if the release does not target the device. */
 export function rolloutTargetOf(
   release: AgentRelease,
   stable: readonly StableVersion[],

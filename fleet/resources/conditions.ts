@@ -53,7 +53,10 @@ export const CONDITION_REASONS = {
   DocumentsReadable: ["Malformed"],
   GroupsKnown: ["GroupSourceFailed"],
   UniqueId: ["SharedId"],
-  /** This condition copies its reason from the heartbeat. The list is empty, because a newer agent can add reasons. */
+  /**
+   * `UpgradeDeferred` takes its reason from the agent's heartbeat. No reasons are listed, because a newer agent can add
+   * more.
+   */
   UpgradeDeferred: [],
   LoginInClear: ["NoTls"],
   AgentReplaced: ["Starting"],
@@ -132,7 +135,7 @@ function withKstatus(stated: readonly ConditionInput[]): ConditionInput[] {
   return verdict === undefined ? others : [...others, verdict];
 }
 
-/** Says that the resource will not get ready unless somebody acts. */
+/** Builds a `Stalled` condition, which says that the resource will not become ready unless somebody acts. */
 export function stalledCondition(
   reason: (typeof CONDITION_REASONS)["Stalled"][number],
   message: string,

@@ -36,7 +36,7 @@ interface Resource {
   readonly status?: unknown;
 }
 
-/** A resource in a table. */
+/** One row of a table: a resource, plus any extra data that its columns show. */
 export type ResourceRow<R> = R & {
   /** For a device: when the broker received its latest heartbeat. */
   readonly heartbeatAtMs?: number | undefined;
@@ -48,28 +48,28 @@ export type ResourceRow<R> = R & {
 
 export interface LoadedRows<R> {
   readonly rows: readonly ResourceRow<R>[];
-  /** Caveats for the reader, one line each. */
+  /** Warnings to show the user along with the table, one line each. */
   readonly notes: readonly string[];
 }
 
 export interface Description {
-  /** The JSON form, without the advice. Scripts depend on its shape. */
+  /** The description as JSON data, without the advice. Scripts depend on its shape. */
   readonly data: Readonly<Record<string, unknown>>;
   readonly blocks: readonly Block[];
   /** The problems and their remedies, most urgent first. */
   readonly advice: readonly Advice[];
-  /** Caveats for the reader, one line each. */
+  /** Warnings to show the user along with the description, one line each. */
   readonly notes?: readonly string[];
 }
 
 /** Everything that the store and its clients know about one kind. `nowMs` is always the broker's time. */
 export interface KindDefinition<R extends Resource> extends KindRules<R["spec"]> {
-  // Schema. The store validates every document against the schema, as Kubernetes does with a CRD.
+  // Fields for validation. The store checks every document against the schema, as Kubernetes does with a CRD.
   readonly status: Decoder<NonNullable<R["status"]>>;
   /** The error message for an attempt to edit the spec. Set only if the spec cannot change after creation. */
   readonly immutable?: string;
 
-  // Manifests.
+  // Fields for applying manifests.
   /** The YAML that follows `kind:` in the example of `fleetctl apply --help`. */
   readonly example: string;
   readonly applyWarnings?: (spec: R["spec"], stored: R["spec"] | undefined) => string[];
@@ -83,12 +83,12 @@ export interface KindDefinition<R extends Resource> extends KindRules<R["spec"]>
   readonly summary: string;
   /** Shown instead of an empty list: how to get the first resource of this kind. */
   readonly emptyHint: string;
-  /** What a deletion does to devices. */
+  /** Tells the user what deleting a resource of this kind does to devices. */
   readonly deleteHint?: string;
 
-  // Display.
+  // Fields for listing and describing resources.
   readonly columns: (nowMs: number) => readonly Column<ResourceRow<R>>[];
-  /** What `-o wide` adds. */
+  /** The extra columns that `-o wide` shows. */
   readonly wideColumns: readonly Column<ResourceRow<R>>[];
   /** Loads additional data for a table's rows. Needed only if the columns show more than the stored resource. */
   readonly loadRows?: (resources: readonly R[], fleet: FleetAccess) => Promise<LoadedRows<R>>;

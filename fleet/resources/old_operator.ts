@@ -48,7 +48,7 @@ export async function windowWarning(
   return `${problem} ignores spec.window and changes devices at any hour; ${UPGRADE_OPERATOR}`;
 }
 
-/** Whether a resource is a reboot, or a schedule of reboots, that no operator has processed. */
+/** Whether a resource is a reboot task, or a schedule of reboots, that the operator has not processed yet. */
 export function isUnseenReboot(resource: TaskRun | TaskSchedule): boolean {
   if (resource.kind === "TaskRun") return resource.spec.rebootV1 !== undefined && resource.status === undefined;
   const { metadata, spec, status } = resource;

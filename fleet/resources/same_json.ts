@@ -11,7 +11,7 @@ export function sameJson(a: unknown, b: unknown): boolean {
   }
   const left = a as Record<string, unknown>;
   const right = b as Record<string, unknown>;
-  // If every member of `left` is in `right` and both have equally many, `right` has no extra members.
+  // Count the members of both objects. If `right` has all of `left`'s members and equally many, it has no extra ones.
   let unmatched = 0;
   for (const name in left) {
     const value = left[name];

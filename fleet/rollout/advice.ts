@@ -56,7 +56,7 @@ export function rolloutFields(
   ];
 }
 
-/** Whether no more devices get the change. */
+/** Whether a rollout sends its change to no more devices, because a user has paused it or it has stopped itself. */
 export function isStopped({ spec, status }: Pick<StagedResource, "spec" | "status">): boolean {
   return spec.paused === true || status?.rollout?.hold !== undefined;
 }

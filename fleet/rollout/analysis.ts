@@ -36,7 +36,8 @@ export interface Analysis {
   /**
    * How many devices went silent or keep crashing after the change. Set only if they make the change suspect.
    *
-   * This field and the next three are copied into the rollout's record:
+   * The rollout's record stores `dying`, and also these fields:
+   *
    * - `doubtedAt`: since when it is unclear whether the change or an outage has silenced devices.
    * - `crashes`: the devices that have crashed since they installed the change.
    * - `outageAt`: when devices were last seen crashing both with and without the change.
@@ -55,8 +56,8 @@ export interface Analysis {
 type Verdict = Pick<Analysis, "doubtedAt" | "dying" | "problem">;
 
 /**
- * The two sets of devices to compare: those with the change, and those without it (`baseline`). A device whose updates
- * are suspended is in neither set.
+ * The two sets of devices to compare: those with the change, and those without it (`baseline`). A device that a user
+ * has put on hold is in neither set.
  */
 interface Comparison {
   readonly changed: readonly Member[];
@@ -69,8 +70,8 @@ interface Comparison {
 }
 
 /**
- * Returns the time before which the analysis ignores installs. Once a rollout has succeeded, that time is at most a day
- * ago, unless the rollout is held.
+ * Returns the earliest install time that the failure analysis considers. For a rollout that has succeeded and is not
+ * stopped, the analysis looks back at most a day.
  */
 export function judgedSinceMs({ content, hold, phase, proceededAt }: RolloutRecord, nowMs: number): number {
   const oldestMs = phase === "Succeeded" && hold === undefined ? nowMs - LOOK_BACK_MS : 0;
@@ -123,8 +124,8 @@ function compare(record: RolloutRecord, { nowMs, targets }: RolloutFacts): Compa
   for (const member of targets) {
     const { isOnHold, stage, tookAtMs } = member[1];
     if (isOnHold) continue;
-    // Keep a device out of the baseline if it was last heard from in the middle of its download (`underWay`). It might
-    // have installed the change since.
+    // `baseline` holds the devices without the change. Leave out a device that was last heard from in the middle of its
+    // download (`underWay`), because it might have installed the change since.
     if (tookAtMs === undefined && stage !== "underWay") baseline.push(member[1]);
     if (tookAtMs === undefined || tookAtMs < sinceMs) continue;
     changed.push(member);

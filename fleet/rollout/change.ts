@@ -14,7 +14,8 @@ export type RolloutSettings = Pick<FleetDeploymentSpec, "acknowledgedHold" | "ma
 /** The change that a rollout delivers to devices, such as a new agent version or new containers. */
 export interface Change {
   /**
-   * The first four fields are wording for messages. For an agent release, they are:
+   * `noun`, `attemptNoun`, `title` and `processText` are the words that messages use. For an agent release, they are:
+   *
    * - `noun`: "release"
    * - `attemptNoun`: "upgrade"
    * - `title`: "version 1.2.0"

@@ -37,7 +37,7 @@ export interface ConditionFacts {
   readonly isPlacing: boolean;
   /** Whether devices that an edit has deselected still run the deployment, so that the spec is not yet fulfilled. */
   readonly isRemovalPending?: boolean;
-  /** Numbers of targets. Those that are `waiting` have not been given the change. */
+  /** How many targeted devices there are, in total and in each state. `waiting` ones have not been sent the change. */
   readonly counts: Readonly<Record<"targets" | "succeeded" | "failed" | "changing" | "waiting", number>>;
   /** Whether any online target is in the middle of installing the change. */
   readonly isUnderWay: boolean;
@@ -70,9 +70,10 @@ export function isWithCanaries(rollout: RolloutStatus | undefined): boolean {
 }
 
 /**
- * Returns the rollout's automatic stop (its hold), if that still deserves an alert. A hold matters while some targets
- * lack the change. Once all have the change, it matters only if its cause outlasts the installation, as crashes do. It
- * never matters if there are no targets, as when a newer release has taken them over.
+ * Returns the rollout's automatic stop (its hold), if that still deserves an alert.
+ *
+ * It does while some targets lack the change. Once all have the change, it does only for a lasting problem, such as
+ * crashes. It never does if there are no targets, as when a newer release has taken them over.
  */
 export function holdInForce(
   rollout: RolloutStatus | undefined,
@@ -137,7 +138,8 @@ function readyCondition(facts: ConditionFacts): ConditionInput {
   const reason = unprovenState(rollout);
   if (counts.succeeded < counts.targets) {
     const isOpen = rollout === undefined || (rollout.openedAt !== undefined && rollout.hold === undefined);
-    // One target must have succeeded, or nothing would show that the change works.
+    // Even when offline devices are not awaited, at least one device must have succeeded, to show that the change
+    // works.
     const isEnough = spec.waitForOffline === false && areOthersAway && counts.succeeded > 0 && isOpen && !reason;
     return isEnough ? offlineTargetsLeft(texts.ready) : { ...notReady, reason: REASONS[noun].notDone };
   }
@@ -170,9 +172,8 @@ function progressingCondition({ counts, isPlacing, noun, rollout, spec, texts }:
  */
 function isFinal(hold: RolloutHold, { counts, isPlacing, isUnderWay }: ConditionFacts): boolean {
   const ends = holdRule(hold)?.ends;
-  // `ends` says what is likely to end the hold. `action` means that a person must act, so the hold is final.
-  //
-  // `results` means that the devices that are still installing must succeed. Once they finish, the hold is final if a
-  // device has failed. If none has, the rollout is waiting for silent devices, which might come back.
+  // The stop is final if only a person can end it (`action`). A stop that waits for devices to finish installing
+  // (`results`) is final once they have finished and a device has failed. If none has failed, the rollout is waiting
+  // for silent devices, which might come back.
   return !isPlacing && (ends === "action" || (ends === "results" && counts.failed > 0 && !isUnderWay));
 }

@@ -11,7 +11,7 @@ import { hash, type Member } from "./sample.ts";
 
 export type Crashes = NonNullable<RolloutRecord["crashes"]>;
 
-/** Two agents can notice the same outage this far apart, in ms, because each checks its containers once a minute. */
+/** The longest time between two agents noticing the same outage, in ms. Each checks its containers once a minute. */
 const OUTAGE_SPREAD_MS = 120_000;
 /**
  * How long a device can keep reporting a crash after an outage has ended, in ms. The container first waits for its next

@@ -47,8 +47,8 @@ export function gateOf(
   if (prior === "ranWell") {
     if (stops === "all") return "ReleaseHeld";
   } else {
-    // If both reasons apply, report `WaitingForCanaries` instead of `ReleaseHeld`. A rollout is held and continues
-    // again and again if a canary has a flaky link. The status of every waiting device should not change each time.
+    // Check for `WaitingForCanaries` before `ReleaseHeld`. A canary with a flaky link makes the rollout stop and resume
+    // repeatedly, and the status of every waiting device should not change each time.
     if (!isTurnOf(record, deviceId, skipsCanaries)) return "WaitingForCanaries";
     if (stops === "all" || stops === "waves") return "ReleaseHeld";
     if (!isPastWaves(record, cohort) && !admitted.has(deviceId)) return "WaitingForWave";

@@ -133,10 +133,10 @@ function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
     (last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs),
     facts.nowMs - UNNOTICED_MS,
   );
-  // Suppose that every device in the group also got a second change, such as a new agent. Then only devices outside the
-  // group can show which change is at fault. But they are of another kind, so they might stay healthy even if this
-  // rollout harms the group. So compare with them only once the rollout has reached the whole group. Clearing the
-  // rollout by mistake can then do the group no further harm.
+  // If every device in the group also got a second change, such as a new agent, only devices outside the group can show
+  // which change is at fault. But those devices are of another kind, and might stay healthy even if this rollout is
+  // bad. So compare with them only once the rollout has reached the whole group, when a wrong verdict can do the group
+  // no further harm.
   const isComplete = () => !facts.targets.values().some((one) => group.includes(one) && one.tookAtMs === undefined);
   return otherChanges(group, facts).some((cause) => {
     const compared = group.members.every(cause) && isComplete() ? all : group;
@@ -178,8 +178,8 @@ type TakenAt = (deviceId: string) => number | undefined;
  */
 function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { targets }: RolloutFacts): boolean {
   const hasChange = ([id]: Member) => takenAt(id) !== undefined;
-  // Count only the devices that are down now, and not those that crashed and recovered. They are compared below with
-  // devices that the rollout has not reached, and no past crashes are recorded for those.
+  // Count only the devices that are down now, and not those that crashed and recovered. This count is compared with
+  // devices that the rollout has not reached, whose past crashes are not recorded.
   const down = hit.filter(([, { isOnline, stage }]) => !isOnline || stage === "failed").filter(hasChange);
   const tookByMs = down.reduce((last, [id]) => Math.max(last, takenAt(id) ?? 0), 0);
   const alone = targets.entries().filter(([id, target]) =>

@@ -35,7 +35,7 @@ export interface HoldRule {
    * * `action`: a person steps in, because the devices are unlikely to recover by themselves.
    */
   readonly ends: "recovery" | "results" | "action";
-  /** Whether the problem still matters once every target has the change. That is true of crashes, for example. */
+  /** Whether the reason for the stop still matters once every target has the change. Crashes do, for example. */
   readonly outlastsTargets: boolean;
   /** Whether a person must respond at once, because devices are down. Other stopped rollouts can wait until morning. */
   readonly isUrgent: boolean;

@@ -15,9 +15,8 @@ import { isTurnOf, placesOf } from "./gate.ts";
 import { fellSilent, isPresent, type Target, UNNOTICED_MS } from "./target.ts";
 
 /**
- * A cohort (a group of similar devices) "adopts" devices that already have the change, by recording them as members of
- * its wave. It stops adopting once the wave has this many members, to leave room for the devices that the first wave
- * has yet to select.
+ * Devices that already have the change are added to ("adopted" by) the current wave, but only until it has this many
+ * members. The limit leaves room for the devices that the first wave has yet to select.
  */
 const ADOPTED_MAX = WAVE_SIZE_MAX - 2 * FIRST_WAVE_SIZE;
 

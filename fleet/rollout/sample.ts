@@ -68,7 +68,7 @@ export interface SampleFacts {
   readonly placed: readonly Target[];
   /** The keys of the labels whose values the sample should cover. See {@link kindLabels}. */
   readonly keys: readonly string[];
-  /** Decides ties, so that no device is always first. */
+  /** A seed for breaking ties between devices, so that no device is always chosen first. */
   readonly seed: string;
 }
 

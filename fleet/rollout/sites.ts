@@ -37,8 +37,8 @@ export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: S
     countAtSite(site);
     (rounds[round] ??= []).push(device);
     if (++kept < count) continue;
-    // Once `count` devices are chosen, each further device replaces one at a busier site. The last round holds the
-    // devices of the busiest sites, so drop one of those.
+    // Once `count` devices are chosen, each further device replaces one at a site where more devices were chosen. The
+    // last list in `rounds` holds the devices of those sites, so drop one from it.
     if (kept > count) rounds.at(-1)?.pop();
     while (!rounds.at(-1)?.length) rounds.pop();
     lastRound = rounds.length - 1;

@@ -51,7 +51,8 @@ export function assignSlots(record: RolloutRecord, { change: { settings }, targe
   for (const [id, { stage }] of targets) {
     if (stage === "underWay" && slotOf(id) === "uses" && slots.size < Math.min(IN_FLIGHT_MAX, room)) slots.add(id);
   }
-  // Candidates come in the order of the waves, so that a preview can name the devices that go first.
+  // Yields the devices that could start next, beginning with those chosen for a wave. This order lets a preview name
+  // the devices that go first.
   function* candidates() {
     for (const { offered } of record.cohorts ?? []) yield* offered;
     yield* targets.keys();

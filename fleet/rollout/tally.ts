@@ -46,7 +46,7 @@ export interface Outcome {
   readonly failedContainer?: string | undefined;
 }
 
-/** One device's contribution to a tally. */
+/** What one device adds to the progress counts of a release, deployment or task. */
 export interface Standing<Count extends string = never> {
   /** The amounts that this device adds to named totals, such as `{ failed: 1 }`. */
   readonly counts?: Readonly<Partial<Record<Count, number>>>;
@@ -58,7 +58,7 @@ export interface Standing<Count extends string = never> {
 
 /** Something that most failed devices have and few successful ones do, with the number of devices that have it. */
 export interface CommonTrait {
-  /** Such as `architecture aarch64` or `label site=harbour`. */
+  /** The trait in words, such as `architecture aarch64` or `label site=harbour`. */
   readonly trait: string;
   readonly failed: number;
   readonly succeeded: number;
@@ -107,7 +107,7 @@ export class Tally<Count extends string = never> {
     return this.#counts;
   }
 
-  /** The latest failure that has an error, and its device. */
+  /** The latest failure that has an error message, together with the id of the device. */
   get lastFailure(): (Outcome & { readonly device: string }) | undefined {
     let latest: (Outcome & { readonly device: string }) | undefined;
     for (const [device, outcome] of this.failedDevices()) {
@@ -119,13 +119,13 @@ export class Tally<Count extends string = never> {
     return latest;
   }
 
-  /** The latest failure and its device, in one line. */
+  /** The latest error message as one line, in the form `DEVICE: ERROR`. */
   get lastError(): string | undefined {
     const { lastFailure } = this;
     return lastFailure && bounded(`${lastFailure.device}: ${lastFailure.error}`);
   }
 
-  /** Takes one result of {@link reasons}, and returns the details of the failure on its example device. */
+  /** Returns the details of the example failure that an item from {@link reasons} refers to. */
   exampleOf({ deviceId = "", reason }: FailureReason): Outcome | undefined {
     return this.#failures.get(reason)?.get(deviceId);
   }

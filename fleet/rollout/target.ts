@@ -172,7 +172,7 @@ export function isPresent({ isOnHold, isOnline }: Target): boolean {
   return isOnline && !isOnHold;
 }
 
-/** Whether the device was failing before, or cannot run the change. */
+/** Whether the device was already failing before the rollout, or cannot run the change. */
 export function isImpaired({ prior }: Target): boolean {
   return prior === "failing" || prior === "unfit";
 }

@@ -11,7 +11,7 @@ export interface Burst {
   readonly lastMs: number;
 }
 
-/** Changes a count, and drops it at zero so that the map contains only what exists. */
+/** Adds `by` to the count under `key`. Deletes the key when its count reaches zero. */
 export function addCount<K>(counts: Map<K, number>, key: K, by: number): void {
   const count = (counts.get(key) ?? 0) + by;
   if (count === 0) counts.delete(key);
@@ -50,7 +50,7 @@ export class Timeline {
     return sum;
   }
 
-  /** How many events happened at this time or before. */
+  /** How many events happened at or before `untilMs`. */
   countUntil(untilMs: number): number {
     return this.#size - this.countFrom(untilMs + 1);
   }

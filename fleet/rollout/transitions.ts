@@ -32,7 +32,7 @@ const STRAGGLERS_ONE_IN = 10;
 export interface Transition {
   readonly from: Phase;
   readonly to: Phase;
-  /** Describes, for people, the condition that `guard` below checks. */
+  /** The condition for this transition in words. `guard` is the same condition as code. */
   readonly when: string;
   readonly guard: (record: RolloutRecord, facts: RolloutFacts) => boolean;
   readonly enter: (record: RolloutRecord, facts: RolloutFacts) => Partial<Unsettable<RolloutRecord>>;

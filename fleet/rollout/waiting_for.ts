@@ -19,7 +19,7 @@ import { isCanary, isOffAsUsual, isPresent, type Target } from "./target.ts";
 
 type Facts = Pick<RolloutFacts, "change" | "nowMs" | "overdueMs" | "targets">;
 
-/** Why one device keeps the rollout waiting, and when that ends by itself. */
+/** Why one device keeps the rollout waiting and, if known, when the wait will end. */
 interface Delay {
   readonly id: string;
   readonly reason: AwaitedReason;

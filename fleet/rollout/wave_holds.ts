@@ -70,11 +70,11 @@ function totalFailureIn(wave: Wave, facts: WaveFacts): Problem | undefined {
   );
   const haveAllFailed = tried.every(({ role, target }) => role === "failed" && target?.stage === "failed");
   if (!haveAllFailed || tried.length - wave.excused < BRAKE_FAILURES_MIN) return undefined;
-  // `WaveFailed` holds the rollout on every architecture. So tolerate a few failures on one architecture while other
+  // `WaveFailed` stops the rollout on every architecture. So tolerate a few failures on one architecture while other
   // devices run or try the change.
   //
-  // Do not tolerate them if `wave.refusesFailing` is set. The wave is then turning away devices that were failing
-  // before the rollout. Those devices must wait for a success in this wave, and it has none.
+  // The exception is a wave that turns away devices that were failing before the rollout (`refusesFailing`). Those
+  // devices are waiting for a success in this wave, and it has none.
   const goesOnElsewhere = facts.targets.values().some((target) => target.stage === "done" || isTrying(target));
   return wave.refusesFailing || !goesOnElsewhere ? problemIn(wave, "WaveFailed", tried, "failed") : undefined;
 }

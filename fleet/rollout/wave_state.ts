@@ -92,9 +92,9 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
     target.stage === "due" && names.includes(target.cohort) && target.prior !== "ranWell" && !target.isOnHold &&
     !listed.has(id) && isTurnOf(record, id, target.skipsCanaries);
   const candidates = facts.targets.entries().filter(needsPlace).toArray();
-  // An impaired device is one that was already failing, or cannot run the change. The wave can give its place to
-  // another device, but the impaired device can still start the change later. Repeating that without a limit could
-  // spread a bad change. So after picking `size` devices, the wave admits impaired ones only if a device has succeeded.
+  // An "impaired" device was already failing, or cannot run the change. It can still start the change after the wave
+  // has replaced it with another device, so unlimited replacements could spread a bad change. Once the wave has picked
+  // `size` devices, it therefore admits impaired ones only if a device has succeeded.
   const takesImpaired = hasPass || all.length - excused < size;
   return {
     cohorts,

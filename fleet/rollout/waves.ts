@@ -38,8 +38,8 @@ import {
 /** Each wave is this many times the size of the previous one. */
 export const WAVE_GROWTH = 10;
 /**
- * How many devices of one kind the first wave tries, if none of them passes. A kind is a label value, such as
- * `model=pi4`. This many failures are enough to stop the rollout.
+ * The first wave tries this many devices with one label value, such as `model=pi4`, if none of them passes.
+ * This many failures are enough to stop the rollout.
  */
 const TRIES_PER_KIND = BRAKE_FAILURES_MIN;
 
@@ -52,8 +52,8 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
       const changed = step(waves[index] as Wave, facts, record);
       if (changed.length === 0) continue;
       cohorts = cohorts.map((cohort) => changed.find(({ name }) => name === cohort.name) ?? cohort);
-      // A cohort of unknown architecture is part of several first waves, so a change to one wave can affect others.
-      // Recompute them all.
+      // Recompute all waves, because updating one can affect others: devices of unknown architecture are part of
+      // several first waves.
       waves = wavesOf({ ...record, cohorts }, facts);
     }
   }
@@ -98,7 +98,7 @@ function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
     .filter(({ tried }) => tried.length < TRIES_PER_KIND || tried.some(isAwaited));
 }
 
-/** Whether the wave is full and has passed. */
+/** Whether the wave is full, enough of its devices have succeeded, and the first of them still send heartbeats. */
 function isOver(wave: Wave, facts: WaveFacts): boolean {
   return roomIn(wave) <= 0 && hasPassed(wave) && areFirstAlive(wave, facts);
 }
@@ -198,7 +198,10 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
   return extraRoom > 0 ? [...new Map(more)].slice(0, extraRoom) : [];
 }
 
-/** Excuses the devices that have not passed and are no longer trying, so that they do not block the next wave. */
+/**
+ * Marks each wave's failed, stalled and offline devices as accepted (`excused`), so that they do not block the next
+ * wave.
+ */
 export function excuseLosses(cohorts: readonly Cohort[], facts: WaveFacts): Cohort[] {
   return cohorts.map((cohort) => ({
     ...cohort,

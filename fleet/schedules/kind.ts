@@ -144,7 +144,7 @@ async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAcces
   };
 }
 
-/** Says why a schedule has stopped. */
+/** Returns the message that explains which canary and task made a schedule stop. */
 export function stopText({ canary, task }: { readonly canary: string; readonly task: string }): string {
   return `The canary ${canary} did not pass task ${task} after its packages began to change`;
 }

@@ -59,7 +59,7 @@ type Draft = { -readonly [K in keyof TaskScheduleStatus]?: TaskScheduleStatus[K]
 
 export interface SchedulePlan {
   readonly status: TaskScheduleStatus;
-  /** The name of the run to create, if and only if writing the status succeeds. */
+  /** The name of the run to create. The caller must create it if, and only if, it succeeds in writing `status`. */
   readonly create: string | undefined;
   /** When to plan again: at the next scheduled or requested run, or when the claim expires. `Infinity` if never. */
   readonly againAtMs: number;
@@ -184,8 +184,8 @@ function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs:
   const { claim, lastRun } = status;
   if (claim !== undefined) {
     if (run === null && askedAtMs < Date.parse(claim.expiresAt)) return;
-    // Either the run now exists, or the process that claimed it did not create it in time. In the second case, clearing
-    // the claim lets any operator process try again.
+    // Release the claim (the exclusive right to create the run). Either the run now exists, or the claim has expired
+    // and any operator process may try again.
     status.claim = undefined;
     if (run === null) return;
     markHandled(status, claim);

@@ -1,5 +1,6 @@
 /**
- * The secrets and logins of a fleet without their values, and the rule for which one a device gets.
+ * A catalog of the fleet's secrets and registry logins, without their values. It also decides which of them a device
+ * gets.
  *
  * @module
  */
@@ -62,7 +63,7 @@ export class SecretCatalog {
     if (scopes.groups.size + scopes.devices.size === 0) this.#named.delete(`${type} ${name}`);
   }
 
-  /** Whether the name has any record, even of a deletion. */
+  /** Whether the catalog has any record of a secret or login with this name, even a record of its deletion. */
   knows(type: SecretRef["type"], name: string): boolean {
     return this.#named.has(`${type} ${name}`);
   }

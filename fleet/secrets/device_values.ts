@@ -78,7 +78,7 @@ function valuesOf(
   return (labels ?? secrets) && defined({ labels, secrets });
 }
 
-/** The desired-state entry that a device currently has. */
+/** The containers, secrets, labels and registry logins that a device is currently told to use for a deployment. */
 interface CurrentEntry {
   readonly podmanV0: PodmanV0;
   readonly values?: DeviceValues;
@@ -90,7 +90,9 @@ export function versionsOf({ logins = {}, values }: CurrentEntry): string[] {
   return [...Object.values(values?.secrets ?? {}), ...Object.values(logins)];
 }
 
-/** The latest labels and secret versions for a device, which it gets when its wave starts. */
+/**
+ * Returns the latest labels and secret versions for a device's containers. The device gets them when its wave starts.
+ */
 export function latestValues(
   workload: PodmanV0,
   source: ValueSource,

@@ -34,6 +34,7 @@ export class SecretStore {
   readonly #room: BucketRoom;
 
   /**
+   * Creates a store for the fleet's secrets.
    * @param space Lets the store make room in a full bucket, so that secrets can still be changed, rolled back and
    * deleted
    */

@@ -61,7 +61,7 @@ export function deploymentNeeds(
   };
 }
 
-/** The smallest `fleetSize` that gives a bucket this size. */
+/** Returns the smallest `fleetSize` setting at which a NATS bucket can hold `maxBytes`. */
 export function fleetSizeFor(bucket: BucketName, maxBytes: number): number {
   const { baseBytes = 0, bytesPerDevice = 1 } = BUCKET_SPECS.find(({ name }) => name === bucket) ?? {};
   return Math.max(1, Math.ceil((maxBytes - baseBytes) / bytesPerDevice));

@@ -55,8 +55,9 @@ export function otherChangeLines(view: FleetView, subject: string, example?: str
     for (const change of isMeant ? changes : []) titles.set(change.title, change);
     return isMeant;
   }, changesFor(view, subject));
-  // A lone change normally gets no line, because the problem report names it. But while an edited secret or label is
-  // rolling out, the report names only that edit. A lone change of the deployment's containers then needs its line.
+  // If the only change is the one to `subject`, return no lines, because the problem report already names it. The
+  // exception is a change of containers while an edited secret or label is rolling out: the report then names only that
+  // edit.
   const [kind, name = ""] = subject.split("/");
   const isAboutValues = kind === "deployment" && view.deployments.get(name)?.status?.valueChange !== undefined;
   const isOwn = (change: RecentChange) =>

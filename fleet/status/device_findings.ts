@@ -21,8 +21,8 @@ interface Wording {
   readonly why?: string;
   readonly next: string;
   /**
-   * This message is hidden if a more specific finding with one of these codes exists. Such findings come from a
-   * release's status, which lags behind the devices. This message is shown until that status has caught up.
+   * The codes of more specific findings that replace this message. Those findings come from a release's status, which
+   * lags behind the devices, so this message is shown until that status has caught up.
    */
   readonly unless?: readonly FindingCode[];
 }

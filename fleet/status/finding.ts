@@ -100,7 +100,7 @@ export interface Finding {
   readonly code: FindingCode;
   /** Whether the problem is worth waking someone. */
   readonly urgent: boolean;
-  /** `fleet`, or a kind and a name, such as `release/agent` or `site/harbour`. */
+  /** What the problem concerns: `fleet`, or a kind and a name, such as `release/agent` or `site/harbour`. */
   readonly subject: string;
   readonly what: string;
   /** The cause and the evidence, one line each. */

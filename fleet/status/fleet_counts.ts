@@ -75,7 +75,7 @@ export class FleetCounts {
   }
 
   /**
-   * How many devices have had no system upgrade since this time. Includes devices that were never upgraded, but not
+   * How many devices have had no system upgrade since `sinceMs`. Includes devices that were never upgraded, but not
    * retired ones.
    */
   unpatchedSince(sinceMs: number): number {
@@ -90,7 +90,7 @@ export class FleetCounts {
     return this.#expiries.firstMs;
   }
 
-  /** Online devices whose credentials expire before this time. */
+  /** How many online devices have credentials that expire before `atMs`. */
   credentialsExpiringBefore(atMs: number): number {
     return this.#expiries.size - this.#expiries.countFrom(atMs);
   }

@@ -26,7 +26,7 @@ import { FleetCounts } from "./fleet_counts.ts";
 import { behindFromMs } from "./patch_counts.ts";
 import type { RunTally } from "./run_tally.ts";
 
-/** Something that a running operator would have done by now. */
+/** Work that the operator should have done by now. It suggests that the operator is not running. */
 export interface OverdueWork {
   readonly what: string;
   /** When the work became due. Undefined if that time is not recorded anywhere. */
@@ -44,7 +44,7 @@ export class DeploymentTally extends Tally {
 }
 
 export class FleetView {
-  // The resources are keyed by name.
+  // The fleet's releases, deployments, task runs and schedules, each keyed by name.
   readonly releases = new Map<string, AgentRelease>();
   readonly deployments = new Map<string, FleetDeployment>();
   readonly runs = new Map<string, TaskRun>();
@@ -97,7 +97,7 @@ export class FleetView {
 
   readonly counts = new FleetCounts();
   readonly releaseCounts = new ReleaseCounts();
-  /** What the silent devices have in common. */
+  /** Counts silent and online devices, to find what the silent ones have in common. */
   readonly silence = new Tally();
   /** Counts the devices whose application is down. The tally lists each as failed, with the reason from its status. */
   readonly down = new Tally();
@@ -106,7 +106,7 @@ export class FleetView {
   readonly #upgradingSinceMs = new Map<string, number>();
   /** Device names, keyed by the time at which each device becomes overdue for a system upgrade. */
   readonly #behind = new Map<number, Set<string>>();
-  /** Online devices, by when their credentials expire. */
+  /** The names of online devices, keyed by the time at which their credentials expire. */
   readonly #expiring = new Map<number, Set<string>>();
   /** The names of devices that have stopped sending heartbeats. The key is the time from which they count as silent. */
   readonly #silent = new Map<number, Set<string>>();
@@ -139,7 +139,7 @@ export class FleetView {
     return this.#upgradingSinceMs;
   }
 
-  /** An online device whose credentials expire first. */
+  /** The name of the online device whose credentials expire first. */
   get firstToExpire(): string | undefined {
     return this.#expiring.get(this.counts.credentialsExpireAtMs ?? NaN)?.values().next().value;
   }

@@ -56,8 +56,8 @@ export function* releaseObstacles(release: AgentRelease, view: FleetView, nowMs:
       code: "DevicesIneligible",
       what: `${counted(ineligible, "device")} cannot install it`,
       why: ["There is no matching artifact, or no updater that can fetch it"],
-      // Give no time if the release is degraded by failed upgrades. The condition's timestamp then says when those
-      // failures began, not when devices became ineligible.
+      // Leave out the start time if the release is `Degraded` because of failed upgrades. That condition's timestamp
+      // then says when the failures began, not when devices became ineligible.
       since: degraded?.reason === "DevicesFailed" ? undefined : degraded?.lastTransitionTime,
       next: "They keep their agent, and upgrade by themselves once that is fixed",
       ...suggest(devicesAction("release", name, "ineligible")),

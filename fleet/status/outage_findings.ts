@@ -23,7 +23,8 @@ const INTERMITTENT = `${INTERMITTENT_LABEL}=${INTERMITTENT_VALUE}`;
 
 export function outageFindings(view: FleetView, nowMs: number): Finding[] {
   const outages = view.counts.outages(nowMs);
-  // In a fleet-wide outage, skip the sites whose silence is urgent. The finding for the whole fleet already names them.
+  // In a fleet-wide outage, do not report urgent site outages separately. The finding for the whole fleet already names
+  // those sites.
   const silentSites = outages.silentSites.filter(({ isUrgent }) => !isUrgent || !outages.isCentral);
   return [
     ...silentSites.map((site) => silentSiteFinding(site, view)),

@@ -13,7 +13,7 @@ import type { StateCounts } from "./state_counts.ts";
 export const DOWN_URGENT_AFTER_MS = 15 * 60_000;
 /** How long devices must stay silent before it is urgent, in ms: longer than a device or its router takes to reboot. */
 const SILENCE_URGENT_AFTER_MS = 10 * 60_000;
-/** How long a silence stays urgent, in ms. After half a day, people have had time to see it. */
+/** How long an alert about silent devices stays urgent, in ms. After half a day, people have had time to see it. */
 export const SILENCE_URGENT_FOR_MS = 12 * 3_600_000;
 /**
  * How long the whole fleet can be offline without an urgent alert, in ms, if the last devices to go were intermittent.
@@ -60,8 +60,8 @@ export interface Outages {
   /** The largest group of devices that recently stopped reporting at about the same time. */
   readonly burst: Burst | undefined;
   /**
-   * The number of devices in `burst`, minus the silent devices of the site with the largest urgent outage. An outage of
-   * one site cannot explain these remaining devices.
+   * How many of the devices that went silent together (`burst`) no single site's outage can explain. It is their number
+   * minus the silent devices of the site with the largest urgent outage.
    */
   readonly scattered: number;
   /** Whether so many devices went silent across sites that the control plane is the likely cause. */

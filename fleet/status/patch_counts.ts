@@ -9,7 +9,9 @@ import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { Timeline } from "../rollout/timeline.ts";
 
-/** After how many days without a system upgrade a device is behind. That leaves a monthly schedule some slack. */
+/**
+ * A device is overdue for a system upgrade after this many days without one. That gives a monthly schedule some slack.
+ */
 export const BEHIND_AFTER_DAYS = 35;
 
 /**

@@ -30,7 +30,7 @@ import { reportedRuns } from "./task_findings.ts";
 
 const OFFLINE_ONE_BY_ONE_MAX = 50;
 
-/** The result of the `read…` functions below: an error message if the read failed, otherwise undefined. */
+/** The result of a `read…` function in this module: an error message if the read failed, otherwise undefined. */
 type Problem = Promise<string | undefined>;
 
 /**

@@ -128,8 +128,8 @@ export function statusReport(view: FleetView, nowMs: number): StatusReport {
 function allFindings(view: FleetView, nowMs: number): Finding[] {
   const findings = [outageFindings, fleetFindings, rolloutFindings, taskFindings].flatMap((find) => find(view, nowMs));
   findings.push(...unrecoveredDeviceFindings(view, nowMs, findings));
-  // These two functions run last, as a catch-all: they report each resource or device that is not known to be healthy
-  // and has no finding yet.
+  // Run `resourceFindings` and `deviceFindings` last, as a catch-all. They report each resource or device that is not
+  // known to be healthy and has no finding yet.
   for (const find of [resourceFindings, deviceFindings]) findings.push(...find(view, nowMs, findings));
   return [...findings, ...view.imageFindings];
 }
