@@ -35,6 +35,7 @@ export class SecretStore {
 
   /**
    * Creates a store for the fleet's secrets.
+   *
    * @param space Lets the store make room in a full bucket, so that secrets can still be changed, rolled back and
    * deleted
    */
