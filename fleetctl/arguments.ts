@@ -38,7 +38,7 @@ export interface TableOptions extends ListOptions {
   readonly headers?: boolean;
 }
 
-/** The options of {@link addDevicesCommand}. */
+/** The parsed arguments of a `devices NAME --phase PHASE` subcommand. See {@link addDevicesCommand}. */
 export interface DevicesOptions extends ListOptions {
   readonly name: string;
   readonly phase: string;
@@ -77,12 +77,12 @@ export function addDevicesCommand(parent: Command, kind: ResourceKind, phases: r
     .addOption(selectorOption()).addOption(outputOption());
 }
 
-/** The parser of a repeatable option. */
+/** Appends a value to the earlier values of a command-line option that can be repeated. */
 export function collect(value: string, previous: readonly string[] = []): string[] {
   return [...previous, value];
 }
 
-/** The parser of a repeatable `--group`. */
+/** Returns a parser for the repeatable `--group` option. It validates each group name and appends it to a list. */
 export function collectGroups(command: Command): (group: string, previous?: string[]) => string[] {
   return (group, previous) => collect(decodeArgument(command, () => groupName(group, "--group")), previous);
 }
@@ -186,7 +186,10 @@ export function findKind(word: string): ResourceKind | undefined {
   return RESOURCE_KINDS.find((kind) => namesOfKind(kind).includes(withoutApiGroup(word.toLowerCase())));
 }
 
-/** Kinds that kubectl's users pass to `get` but a fleet does not have, each with the command to use instead. */
+/**
+ * Maps words such as `pods` or `secrets`, which users pass to `get` but which are not resource kinds here, to the
+ * command to use instead.
+ */
 const OTHER_LISTS: readonly (readonly [words: RegExp, command: string])[] = [
   [/^secrets?$/i, "fleetctl secret list"],
   [/^tokens?$/i, "fleetctl token list"],

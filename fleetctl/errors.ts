@@ -1,5 +1,5 @@
 /**
- * Exit codes for scripts, and hints for people.
+ * Defines the exit codes of `fleetctl`, and explains errors to the user with hints.
  *
  * @module
  */
@@ -30,7 +30,7 @@ export const EXIT = {
   unfinished: 10,
   urgent: 11,
   defect: EXIT_CODES.internal,
-  // These two match the codes that a shell reports for a process killed by SIGINT or SIGPIPE.
+  // 130 and 141 are the codes that a shell reports for a process killed by SIGINT or SIGPIPE.
   interrupted: 130,
   outputClosed: 141,
 } as const;

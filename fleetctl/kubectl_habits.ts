@@ -1,6 +1,7 @@
 /**
- * Answers kubectl's commands, and other likely guesses, by naming the matching fleetctl command. That command is not
- * run, because the two differ: kubectl's `rollout status` waits, and its `cordon` never expires.
+ * Tells users the right `fleetctl` command when they type a kubectl command or another likely guess. The suggested
+ * command is not run, because it can behave differently: kubectl's `rollout status` waits, and its `cordon` never
+ * expires.
  *
  * @module
  */

@@ -41,7 +41,7 @@ export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
   // `Soaking` is the trial period. It ends by itself if devices keep sending heartbeats. If they go silent, the state
   // becomes `Dying`, which is reported.
   Soaking: null,
-  // This is normal for a release once a later release has taken over its devices.
+  // Having no targets is normal for a release once a later release has taken over its devices.
   NoTargets: null,
   // If this state lasts, a separate check reports `OperatorDown`.
   New: null,
@@ -69,7 +69,7 @@ export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> =
   Soaking: null,
   // If the canaries do not pass, the problem is reported as `DeploymentHeld`.
   Canaries: null,
-  // If either of the next two states lasts, a separate check reports `DeploymentStuck`.
+  // If a deployment stays `Placing` or `Pending`, a separate check reports `DeploymentStuck`.
   Placing: null,
   Pending: null,
   NoTargets: "NoTargets",

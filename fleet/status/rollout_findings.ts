@@ -55,12 +55,15 @@ export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
   ];
 }
 
-/** Until a rollout succeeds, these findings name its change in their headline. They need no extra line about it. */
+/**
+ * The findings whose headline already names the change, as long as its rollout has not succeeded. They need no extra
+ * line that says what is being rolled out.
+ */
 const TITLED_BY_CHANGE: readonly FindingCode[] = ["DeploymentDying", "DeploymentHeld", "DeploymentRolledBack"];
 
 /**
- * If the rollout is of a changed secret or label, adds a line to the finding that says so. Otherwise the user would
- * look for the fault in the container spec.
+ * Adds a line to a finding if the change being rolled out is an edited secret or label. Without that line, the user
+ * would look for the fault in the container spec.
  */
 function withValueChange(finding: Finding, { status }: FleetDeployment): Finding {
   if (status?.valueChange === undefined || hasSucceeded(status.rollout)) return finding;
@@ -114,8 +117,8 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   const tally = view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid);
   const failingSince = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
   const outage = unhealthyFinding(deployment, view, failingSince, nowMs);
-  // In the three states below, progress counts such as `status.failed` do not describe the current spec. So report only
-  // unhealthy devices. An unhealthy device matters whatever spec it runs.
+  // In these three states, counts such as `status.failed` do not describe the deployment's current spec. So report only
+  // unhealthy devices, because they are a problem whatever spec they run.
   if (["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return yield* outage ? [outage] : [];
   const why = status.failed === 0 ? [] : failureLines(tally, status.lastError);
   const logs = status.failed === 0 ? undefined : exampleLogs(name, tally);

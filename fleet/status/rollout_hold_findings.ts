@@ -178,8 +178,8 @@ export function rolloutHoldFinding(
   if (hold === undefined) {
     return !status?.rollout?.dying || hasSucceeded(status.rollout) ? undefined : {
       code: dying,
-      // This is not urgent yet: either only one or two devices are affected, or the rollout is waiting about a minute
-      // to see whether a general outage is the cause.
+      // The finding is not urgent yet. Either only one or two devices are offline or crashing, or the rollout is
+      // waiting about a minute to see whether a general outage is the cause.
       urgent: false,
       subject,
       what: `${title} may not work`,

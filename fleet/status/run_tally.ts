@@ -17,7 +17,7 @@ import type { TaskWorkload } from "../tasks/workload.ts";
 /** A device that stays `rebooting` for longer than this is overdue, in ms. This leaves time for a file system check. */
 export const REBOOT_OVERDUE_MS = 20 * 60_000;
 
-/** Why a target gave no result in time. */
+/** Why a device did not report the result of its task before the deadline. */
 export type MissReason = "offline" | "revoked" | "unanswered" | "unfinished";
 
 export class RunTally extends Tally {
@@ -30,8 +30,8 @@ export class RunTally extends Tally {
   readonly #workload: TaskWorkload;
   readonly #lateFromMs: number;
   /**
-   * The targets that have no result yet, by id. The totals already count each of these Devices. When a result arrives,
-   * `report` subtracts the same Device and adds it with its result, so that it is not counted twice.
+   * The task's targets that have no result yet, by id. Each is kept as it was when it was added to the totals. When its
+   * result arrives, `report` subtracts that copy first, so that the device is not counted twice.
    */
   readonly #unfinished = new Map<string, Device | undefined>();
   readonly #openCanaries: Set<string>;
@@ -104,7 +104,10 @@ export class RunTally extends Tally {
     });
   }
 
-  /** After the deadline: the targets that were told to start and gave no result in time. */
+  /**
+   * The devices that were told to start the task but reported no result in time, grouped by reason. Read it only after
+   * the task's deadline.
+   */
   get missed(): ReadonlyMap<MissReason, readonly string[]> {
     if (this.#missed !== undefined) return this.#missed;
     const released = [...this.#unfinished.keys(), ...this.#late]

@@ -25,12 +25,14 @@ export class StateCounts {
    * hold or marked as intermittent.
    */
   readonly silences = new Timeline();
-  /** When each device that is off as usual, such as overnight, is due back. These are a subset of `silences` above. */
+  /**
+   * When each device that is routinely switched off, such as overnight, is due back. `silences` has these devices too.
+   */
   readonly usualReturns = new Timeline();
   /** When each offline device that is marked as intermittent (only sometimes connected) becomes overdue. */
   readonly intermittentReturns = new Timeline();
   /**
-   * The delays, in ms, with which the devices in `silences` can show an outage, compared with their neighbours. For
+   * For each offline device in `silences`, how much later than its neighbours it can be noticed as offline, in ms. For
    * example, a device on a metered link sends fewer heartbeats, so its silence is noticed later.
    */
   readonly silenceLags = new Timeline();

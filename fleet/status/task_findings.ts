@@ -1,5 +1,5 @@
 /**
- * Findings about runs and schedules.
+ * Finds the problems (findings) with task runs and their schedules that `fleetctl status` reports.
  *
  * @module
  */
@@ -218,8 +218,8 @@ function missedLines(tally: RunTally | undefined): string[] {
 }
 
 /**
- * Returns the schedule's last skipped run, if it is worth reporting. It is not if it is old, if the schedule was
- * suspended, or if a later run has started.
+ * Returns the last run that a schedule skipped, for the status report. Returns undefined if the skip is old, if the
+ * schedule was suspended at the time, or if a later run has started.
  */
 export function reportedSkip(
   { lastRun, lastSkipped }: TaskScheduleStatus,

@@ -102,8 +102,8 @@ export class EmbeddedStore implements ResourceStore {
     onEvent: (event: StoreChange<K>) => void,
   ): Promise<void> {
     const prefix = keyPrefix(kind);
-    // The read must reach the revision `notOlderThan`, or else the NATS replica that answered is lagging. That revision
-    // can belong to a resource of another kind, so read the keys of all kinds.
+    // Read the keys of all resource kinds, because the revision `notOlderThan` can belong to any kind. If the read does
+    // not reach that revision, the NATS replica that answered is lagging.
     const { lastRevision } = await this.#bucket.snapshot(">", (entry) => {
       if (entry.key.startsWith(prefix)) onEvent(changeOf(kind, entry));
     }, Number(since ?? 0));

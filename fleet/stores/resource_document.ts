@@ -53,13 +53,13 @@ export function resourceKey(kind: ResourceKind, name: string): string {
   return keyPrefix(kind) + KINDS[kind].name(name, "metadata.name");
 }
 
-/** The inverse of {@link resourceKey}. */
+/** Returns the name of the resource that is stored under a NATS key. It is the inverse of {@link resourceKey}. */
 export function nameOfKey(kind: ResourceKind, key: string): string {
   return key.slice(keyPrefix(kind).length);
 }
 
 /**
- * Encodes a document.
+ * Encodes a resource as the JSON document that is stored in NATS.
  *
  * @throws {FleetError} `E_DECODE` when it has more than {@link RESOURCE_MAX_BYTES}
  */
@@ -75,7 +75,11 @@ export function encodeDocument<K extends ResourceKind>(parts: DocumentParts<K>):
   return bytes;
 }
 
-/** Builds a resource. @throws {FleetError} `E_DECODE` if spec, status or labels break the kind's rules */
+/**
+ * Validates the parts of a stored document, and builds a resource from them.
+ *
+ * @throws {FleetError} `E_DECODE` if spec, status or labels break the kind's rules
+ */
 export function resourceOfParts<K extends ResourceKind>(
   parts: DocumentParts<K>,
   revision: number | string,

@@ -39,7 +39,7 @@ export function storeSource<K extends ResourceKind>(
   };
 }
 
-/** What {@link watchResources} yields. */
+/** An event of {@link watchResources}: a change to a resource, or `current` once the watch has caught up. */
 export type ResourceEvent<K extends ResourceKind> = StoreChange<K> | { readonly kind: "current" };
 
 /**

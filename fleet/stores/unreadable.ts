@@ -135,7 +135,10 @@ export function requireReadable<K extends ResourceKind>(resource: MaybeReadable<
 
 const UNREADABLE_EFFECT = "The operator ignores it, and devices keep what they run";
 
-/** An unreadable resource as it is stored, so that it can be corrected and applied. */
+/**
+ * Returns an unreadable resource without the fields that describe its problem, so that a user can correct it and apply
+ * it again.
+ */
 export function storedDocument(
   { field: _field, problem: _, ...document }: UnreadableResource,
 ): Omit<UnreadableResource, "field" | "problem"> {

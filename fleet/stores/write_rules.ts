@@ -14,7 +14,7 @@ import { KINDS } from "../kinds/registry.ts";
 import type { ResourceInput, ResourceOf, SpecMembers } from "../ports/resource_store.ts";
 import { isUnreadable, type MaybeReadable, requireReadable } from "./unreadable.ts";
 
-/** The validated content of a write. */
+/** The validated labels, annotations and spec that a write will store in a resource. */
 export interface Rewrite<K extends ResourceKind> {
   readonly labels: Labels;
   readonly annotations?: AnnotationEdits | undefined;

@@ -22,7 +22,7 @@ const REPORT_WAIT_MS = 2 * 60_000;
  */
 const READY_FOR_MS = 10_000;
 
-/** One deployment on one canary. */
+/** What is known about one deployment on one canary device, for judging whether it has survived a task. */
 export interface CanaryDeployment {
   /** The status of the canary, which shows whether its agent reaches Podman. */
   readonly status?: DeviceStatus | undefined;

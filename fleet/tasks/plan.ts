@@ -36,8 +36,8 @@ export const PLAN_CHUNKS_AT_ONCE = 8;
 interface PlanInput {
   readonly run: Pick<TaskRun, "metadata" | "spec">;
   /**
-   * An ID that is part of the chunks' keys. Each try to plan the run has its own, so two operators never write to the
-   * same key.
+   * A unique ID for this attempt to plan the run. It is part of the keys under which the plan's chunks are stored, so
+   * two operator processes never write to the same key.
    */
   readonly nonce: string;
   readonly targets: Pick<RunTargets, "canaries" | "others"> & {
@@ -170,9 +170,9 @@ interface LeftOutList {
   readonly runId: string;
   readonly nonce: string;
   /**
-   * False if the run failed during planning. The list's keys normally contain `nonce`, a unique ID that readers look up
-   * in the plan's manifest. A run that failed during planning has no manifest, so the key of its first document omits
-   * the nonce.
+   * False if the run failed during planning, and so has no plan manifest. Readers normally look up `nonce` in the
+   * manifest to find the list of excluded devices. Without a manifest, the key of the list's first document omits the
+   * nonce.
    */
   readonly isPlanned: boolean;
 }

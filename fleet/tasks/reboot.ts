@@ -37,7 +37,8 @@ export const reboot: TaskWorkload<SystemUpgradeStatus> = {
 
   judge(status, key, isLate) {
     const result = systemUpgrade.judge(status, key, isLate);
-    // Copy the result without its duration. The operator would count that as the duration of a system upgrade.
+    // Leave the duration out of the result, or the operator would count the reboot's duration as that of a system
+    // upgrade.
     if (result.kind === "failed") return { kind: "failed", isLate, reason: result.reason, error: result.error };
     // There is no need to wait for a heartbeat after the reboot: the agent delivers one before it reports success.
     return result.kind !== "ignored" && status.phase === "succeeded" ? { kind: "succeeded", isLate } : result;
@@ -46,7 +47,10 @@ export const reboot: TaskWorkload<SystemUpgradeStatus> = {
   effects: ({ summary }) => ({ bootId: summary?.bootIdAfter }),
 };
 
-/** Why a reboot that is ordered now would not happen soon. Completes "Cannot reboot NAME: …". */
+/**
+ * Explains why a device would not reboot soon if it were told to now. The text follows "Cannot reboot NAME: ". Returns
+ * undefined if nothing is in the way.
+ */
 export function rebootObstacle(device: Device, nowMs: number): string | undefined {
   const { spec, status } = device;
   if (spec.retired !== undefined) return "it is retired";

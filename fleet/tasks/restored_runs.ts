@@ -53,7 +53,7 @@ export interface RunOrigins {
    * Undefined outside Kubernetes, where a restored run keeps its UID and so does not look new.
    */
   storeFilledAt(): string | undefined;
-  /** When the latest other run of this name was created. */
+  /** Returns when the most recent other task run with the same name was created. */
   namesakeCreatedAt(): Promise<string | undefined>;
 }
 

@@ -1,5 +1,5 @@
 /**
- * The history record of a run that has ended, or was deleted before it ended.
+ * Builds the history record of a task run that has ended, or that was deleted before it ended.
  *
  * @module
  */
@@ -41,7 +41,7 @@ export function historyRecord({ metadata, spec, status }: TaskRun): TaskHistoryR
   });
 }
 
-/** The record of a run deleted before it had a plan, and so before any device was involved. */
+/** Builds the history record of a task run that was deleted before it had a plan, and so involved no device. */
 export function recordOfUnplannedRun(run: TaskRun, deletedAtMs: number): TaskHistoryRecord {
   const { metadata, spec, status } = run;
   return defined({

@@ -27,7 +27,7 @@ export interface WaveCounts {
   readonly released: number;
   readonly succeeded: number;
   readonly failed: number;
-  /** How many of the failed devices completed a partial upgrade and are back online. */
+  /** How many of the failed devices only had to skip some apt sources, and are back online. */
   readonly partial: number;
 }
 

@@ -28,7 +28,7 @@ export interface TargetCandidate {
 type TargetRole =
   | "canary"
   | "other"
-  /** The device matches but is left out. */
+  /** The device matches the run's groups and selector, but is left out for the given reason. */
   | LeftOutReason
   /** The device does not match the run's groups and selector. */
   | "unplaced";
@@ -108,17 +108,17 @@ export class TargetCollector {
 }
 
 export const TASK_TARGET_STATES = [
-  /** Has not been told to start. */
+  /** The device has not been told to start the task. */
   "waiting",
-  /** Was told to start, but that order was withdrawn or expired before the device reported anything. */
+  /** The device was told to start, but the request was withdrawn or expired before the device reported anything. */
   "withdrawn",
-  /** Has been told to start, and has not responded. */
+  /** The device has been told to start the task, and has not responded. */
   "unanswered",
   /** The device has accepted the task. */
   "running",
   "succeeded",
   "failed",
-  /** Finished after the run ended or reached its deadline, so the run's counts exclude its result. */
+  /** The device finished after the run had ended or reached its deadline, so the run's counts exclude its result. */
   "late",
 ] as const;
 export type TaskTargetState = (typeof TASK_TARGET_STATES)[number];

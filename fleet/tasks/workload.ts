@@ -22,13 +22,13 @@ export interface AttemptKey {
 
 interface EndedAttempt {
   readonly isLate: boolean;
-  /** How long the attempt took, by the device's clock. */
+  /** How long the task took on the device, by the device's clock. */
   readonly durationMs?: number;
 }
 
 /** The progress or outcome of a task on one device, derived from the status that the device reported. */
 export type TaskResult =
-  /** The status is malformed or belongs to another attempt. */
+  /** The device's status is malformed, or belongs to another device or run. */
   | { readonly kind: "ignored"; readonly problem: string }
   /** The device is working on the task, so its request must not be deleted from NATS yet. */
   | { readonly kind: "accepted"; readonly isRebooting?: boolean }
@@ -61,13 +61,13 @@ export interface TaskEffects {
 /** The words that user-facing messages use for one type of task, such as an upgrade or a reboot. */
 interface WorkloadWords {
   readonly summary: string;
-  /** The workload as a noun, as in "The upgrade failed". */
+  /** The type of task as a noun, such as "upgrade" in "The upgrade failed". */
   readonly noun: string;
   /** The past participle, as in "no device was upgraded". */
   readonly done: string;
   /** The verb, as in "all devices reboot". */
   readonly action: string;
-  /** Explains to users why a device lacks the workload's capability. */
+  /** The text that tells users why a device cannot run this type of task. */
   readonly incapable: string;
 }
 
@@ -111,13 +111,16 @@ export function readResult(workload: TaskWorkload, entry: BusEntry, key: Attempt
   return readAttempt(workload, entry, key, lateFromMs).result;
 }
 
-/** An attempt, as its device last reported it. */
+/** The result and the side effects of a task on one device, as the device last reported them. */
 export interface ReportedAttempt {
   readonly result: TaskResult;
   readonly effects: TaskEffects;
 }
 
-/** Like {@link readResult}, but also says what the attempt has done to its device. */
+/**
+ * Decodes the task status that a device wrote to NATS. Returns the task's result, as {@link readResult} does, and also
+ * its side effects on the device.
+ */
 export function readAttempt(
   workload: TaskWorkload,
   entry: BusEntry,

@@ -129,8 +129,8 @@ function assignNewContent(
   if (proposed.put === undefined) return proposed.withdraw && proposed;
   const content = entryContent(proposed.put);
   const isSame = entry?.version === content.version && entry.values === content.values;
-  // Send nothing if nothing has changed. Also hold back new secrets or labels if the device missed its deadline for a
-  // new version. Sending them would renew the deadline, and the device would start that version ahead of its wave.
+  // Send nothing if nothing has changed. Also send no new secrets or labels to a device that missed its deadline for a
+  // new version. Sending them would renew the deadline, and the device would start the new version ahead of its wave.
   if (entry?.identity === content.identity && (isSame || missed === "version")) return undefined;
   // A retry sends the same change again. A device that is still downloading that change keeps its deadline.
   if (isSame && missed === undefined && view.report?.phase !== "failed") {
@@ -138,9 +138,9 @@ function assignNewContent(
   }
   const mustWait = needsWindow(deployment, view, content);
   if (mustWait && openUntil === undefined) return undefined;
-  // Sometimes only the agent knows whether the change would replace working containers, for example after a failed
-  // download. Such a device gets a deadline too. Outside the window, it gets an expired deadline. The agent then waits,
-  // unless its containers are missing or failing.
+  // The change might replace working containers that only the agent knows about, for example after a failed download.
+  // So set a start deadline in that case too. Outside the change window, set one that has already expired. The agent
+  // then waits, unless its containers are missing or failing.
   const { skipWindowFor, window } = deployment.resource.spec;
   const mayReplace = mayStillServe(view) && window !== undefined && skipWindowFor !== content.version;
   const startBy = mustWait || mayReplace ? openUntil ?? EXPIRED_START_BY : undefined;
@@ -205,8 +205,8 @@ function hasTurnAgain({ deployment, missed: part = "version", standing, view }: 
   const { records, resource: { spec } } = deployment;
   const target = standing[part];
   if (spec.paused) return false;
-  // If the change that the device missed is no longer being rolled out, the device has no wave to wait for. It is then
-  // allowed to start only if that change has passed its rollout.
+  // The device missed its deadline for a change. If that change is no longer being rolled out, there is no wave to wait
+  // for. The device may then start only if the change has passed its rollout.
   if (!target?.hasMissedWindow) return !isSuspectUnstable(deployment, view);
   return gateOf(records[part], spec, view.device.metadata.name, target) === "open";
 }

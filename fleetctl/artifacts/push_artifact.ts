@@ -48,11 +48,11 @@ export function fetchOptions({ caFile }: Pick<RegistryAccess, "caFile">): FetchO
 }
 
 export interface PushResult {
-  /** The digest that the tag points to. */
+  /** The digest of the pushed artifact, to which the registry tag now points. */
   readonly digest: string;
   /** SHA-256 of each file that had to be uploaded. */
   readonly sent: ReadonlySet<string>;
-  /** Whether the tag already pointed to this digest. */
+  /** Whether the registry tag already pointed to this artifact before the push. */
   readonly unchanged: boolean;
   /**
    * Why the optional block index could not be uploaded. That index lets devices download only an agent's changed parts.

@@ -42,7 +42,7 @@ export interface PushFile {
 
 export interface PushDocument {
   readonly mediaType: string;
-  /** `sha256:…` */
+  /** The digest of `bytes`, in the form `sha256:…`. */
   readonly digest: string;
   readonly bytes: Uint8Array<ArrayBuffer>;
 }
@@ -72,7 +72,7 @@ export interface PushPlan {
   readonly sample: PushDocument;
   /** The manifests that the OCI index lists. They are written by digest, before the index. Empty for a single agent. */
   readonly manifests: readonly PushDocument[];
-  /** The document that the tag points to. */
+  /** The top-level document, to which the registry tag points: the OCI index, or the manifest if there is only one. */
   readonly top: PushDocument;
 }
 
@@ -175,7 +175,9 @@ export function planPush(files: readonly PushFile[], version: string, arches: re
   return { ...common, manifests, top: documentOf(OCI_INDEX_TYPE, agentIndex(entries)) };
 }
 
-/** Where devices find the plan's agents once they are pushed, even if the tag moves. */
+/**
+ * Returns the URL from which devices download the pushed agents. It names a digest, so it stays valid if the tag moves.
+ */
 export function pinnedUrl(reference: OciReference, { top: { digest } }: PushPlan): string {
   return ociReferenceText({ ...reference, target: { kind: "digest", digest } });
 }

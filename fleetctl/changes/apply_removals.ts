@@ -52,8 +52,8 @@ export async function reviewRemovals(
   const { deployments, removals = 0 } = impact;
   const losses = deployments.filter(({ lost }) => lost > 0);
   const isAsked = removals > 0 && willAsk(options, terminal);
-  // Look for typos only in the `retargeted` deployments. The check needs the groups of all devices, and all devices
-  // have been read if any deployment is retargeted.
+  // Look for misspelled groups and labels only in deployments whose targets are edited or that have a pending removal.
+  // The check needs the groups of all devices, and all devices have been read if there is such a deployment.
   const retargeted = byName(retargetedBy(applied, before));
   const narrowed = losses.filter(({ deployment }) => retargeted.has(deployment));
   for (const text of typoWarnings(narrowed, after)) await note(terminal, text);
@@ -89,7 +89,7 @@ function countImmediateRemovals(
   return fleetImpact(before, planAll(inForce, before).after, [], nowMs).removals ?? 0;
 }
 
-/** A removal that waits for an hour unless it is confirmed. */
+/** A removal of a deployment's containers that the operator delays for an hour, unless the user confirms it. */
 interface DelayedRemoval {
   readonly stored: FleetDeployment;
   readonly warning: string;
@@ -120,7 +120,9 @@ export async function delayedRemovals(
   return delayed;
 }
 
-/** A deployment and the devices, before and after the manifests are applied. */
+/**
+ * One deployment and the fleet's devices, both before (`stored`, `formerDevices`) and after the manifests are applied.
+ */
 interface Edit {
   readonly stored: FleetDeployment;
   readonly deployment: FleetDeployment;

@@ -17,18 +17,21 @@ const NATS_IN_FLIGHT_MAX = 128;
  * queues further ones, or answers 429.
  */
 const KUBERNETES_IN_FLIGHT_MAX = 48;
-/** A batch uses just enough concurrency to finish in this many rounds, so a short batch runs one item at a time. */
+/**
+ * Sets a batch's concurrency: the number of items is divided by this number and rounded up, within the limits on
+ * requests in flight. So a batch of up to this many items runs one item at a time.
+ */
 const ROUNDS = 20;
-/** When at least this many resources are wanted, all of their kind are listed instead of reading each by name. */
+/** If at least this many resources are wanted, list their whole kind once instead of reading each by name. */
 const LIST_FROM_NAMES = 200;
 
 interface Batch<Item, Result> {
-  /** For the progress line, such as `applying`. */
+  /** The activity to show in the progress line, such as `applying`. */
   readonly what: string;
   readonly items: readonly Item[];
   /** True if the batch only reads. Ctrl-C then does not wait for the requests in flight. */
   readonly onlyReads?: boolean | undefined;
-  /** Whether an item must wait until all before it have succeeded. */
+  /** Whether an item must wait until all earlier items have succeeded. */
   readonly waits?: (item: Item, previous: Item) => boolean;
   readonly run: (item: Item) => Promise<Result>;
   /** Called for each item that succeeded, in the order of the items. The callback is allowed to print. */
@@ -36,8 +39,8 @@ interface Batch<Item, Result> {
 }
 
 /**
- * Runs several items at once, with progress. After a failure or an interrupt it starts no more, and lets those in
- * flight finish.
+ * Calls `run` for each item of a batch, several at a time, and shows progress. After a failure or an interrupt, it
+ * starts no more items, and lets the running ones finish.
  *
  * @throws the reason of the interrupt, or the error of the first item that failed
  */

@@ -39,7 +39,7 @@ export function readFleet(
 
 interface ReviewOptions extends ChangeOptions {
   readonly neverRemoves?: true;
-  /** What the command does to the resources themselves. Completes "This would …". */
+  /** What the command does to the resources themselves, worded to follow "This would …". */
   readonly directEffect?: string | undefined;
   /** Whether to ask for confirmation even if no device is affected. */
   readonly alwaysAsks?: boolean;
@@ -87,9 +87,9 @@ function hasEffect({ newAttempts, workloadsChanged }: FleetImpact): boolean {
 }
 
 /**
- * Returns the predicted start of each rollout, for display. If no agent or container would change, two counts are shown
- * as 0: devices that go back to a version that worked for them (`returning`), and `offline` devices. For example, a
- * retry is sent to healthy devices too, but does nothing there.
+ * Returns how each rollout is predicted to start, for display. If no agent or container would change, it sets the
+ * counts `returning` and `offline` to 0, because nothing would happen on those devices. For example, a retry is sent to
+ * healthy devices too, but does nothing there.
  */
 export function effectiveStarts(impact: FleetImpact): readonly RolloutStart[] {
   return hasEffect(impact) ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0, offline: 0 }));
@@ -112,7 +112,7 @@ export async function predictChange<K extends ResourceKind>(
   return fleetImpact(before, after, [], fleet.nowMs(), await readRolloutSources(fleet, { before, after }));
 }
 
-/** A resource as the store would keep it after these fields were set. */
+/** Returns a copy of a resource with these spec fields set, and with the generation that the store would give it. */
 export function withSpec<R extends StagedResource>(resource: R, fields: Partial<StagedResource["spec"]>): R {
   const spec = { ...resource.spec, ...fields };
   return { ...resource, metadata: withGeneration(resource, spec), spec };

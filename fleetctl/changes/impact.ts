@@ -34,14 +34,14 @@ export interface FleetImpact {
   readonly devices: readonly DeviceImpact[];
   /** Which devices would go first, for each release and deployment that the change affects. */
   readonly rollouts: readonly RolloutStart[];
-  /** Devices in the whole fleet that would start an upgrade because of the change. */
+  /** How many devices in the whole fleet would start an agent upgrade because of the change. */
   readonly newAttempts: number;
   /**
    * How many devices would get an older agent version. Absent if none would. A device that a person has put on hold is
    * downgraded later, but already counts here and in `newAttempts`.
    */
   readonly downgrades?: number;
-  /** Devices in the whole fleet that would create, replace or remove containers. */
+  /** How many devices in the whole fleet would create, replace or remove containers. */
   readonly workloadsChanged: number;
   /** How many of `workloadsChanged` would remove the containers of a deployment. Absent if there are none. */
   readonly removals?: number;
@@ -61,7 +61,7 @@ export interface ReleaseImpact extends TargetChanges {
   wouldUpgrade: number;
   /** How many targeted devices would not upgrade, for each reason. */
   others: Partial<Record<DesiredReason, number>>;
-  /** Devices on which another release has the same priority. */
+  /** On how many devices this release ties with another release of the same priority. */
   tied: number;
   /** The higher-priority releases that win on some devices that this release matches. Absent if there are none. */
   outrankedBy?: string[];
@@ -77,7 +77,7 @@ export interface ReleaseImpact extends TargetChanges {
 
 export interface DeploymentImpact extends TargetChanges {
   readonly deployment: string;
-  /** Existing targets whose containers would change. */
+  /** How many of the deployment's existing targets would get different containers. */
   changed: number;
   podmanDisabled: number;
   /** Targets whose agent does not support every field of the spec, and so leaves the containers alone. */

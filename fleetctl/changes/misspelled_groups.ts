@@ -1,5 +1,5 @@
 /**
- * Finds the typo in the groups and labels that select devices.
+ * Finds misspellings in the groups and labels that select devices.
  *
  * @module
  */
@@ -13,8 +13,8 @@ export function groupsOf(devices: readonly Device[]): string[] {
 }
 
 /**
- * A warning for each group that is not `known`, but is spelled like a known group. Other unknown groups may simply have
- * no device yet.
+ * Returns a warning for each group that is not `known`, but is spelled like a known group. Other unknown groups may
+ * simply have no device yet.
  */
 export function misspelledGroups(given: readonly string[], known: readonly string[]): string[] {
   return given.flatMap((group) => {

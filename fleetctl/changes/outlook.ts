@@ -22,7 +22,7 @@ import { memberOf, namedBy } from "../../fleet/secrets/device_values.ts";
 import { byName, type FleetState, isEdited, ofKind } from "./plan.ts";
 import { hasNewerWorkload, retainedBeforeAndAfter } from "./retention.ts";
 
-/** What the operator would decide for one device. */
+/** The agent release and the deployments that the operator would assign to one device. */
 export interface Outlook {
   readonly desired: ReturnType<typeof selectRelease>;
   readonly release: string | undefined;
@@ -117,8 +117,8 @@ function infoOf(status: DeviceStatus | undefined): InfoFacts | null {
   if (agentVersion === undefined || arch === undefined) return null;
   if (form !== "compiled" && form !== "script" && form !== "source") return null;
   const updater = updaterVersion === undefined ? undefined : { version: updaterVersion, capabilities };
-  // The arrival times are made up: this prediction uses 0 for the last upgrade's status, and 1 for this device info.
-  // The info thus looks newer, so `decideAttempt` takes `agentVersion` as the version that runs after that upgrade.
+  // `receivedAtMs` is made up. It only has to be later than the last upgrade's status, for which this prediction uses
+  // 0. `decideAttempt` then takes `agentVersion` as the version that runs after that upgrade.
   return defined({ agentVersion, arch, form, updater, receivedAtMs: 1 });
 }
 

@@ -123,7 +123,7 @@ export function byName<R extends ResourceOf[ResourceKind]>(resources: readonly R
   return new Map(resources.map((resource) => [resource.metadata.name, resource]));
 }
 
-/** Resources of any kind. */
+/** A snapshot of a fleet's resources, of all kinds, in one list. */
 export type FleetState = readonly ResourceOf[ResourceKind][];
 
 export function ofKind<K extends ResourceKind>(fleet: FleetState, kind: K): ResourceOf[K][] {
@@ -155,7 +155,7 @@ export function isEdited(before: FleetState[number] | undefined, after: FleetSta
   return !sameJson(before?.spec, after.spec) || !sameJson(before?.metadata.labels, after.metadata.labels);
 }
 
-/** The metadata that the store would give a resource with this spec. */
+/** Returns the metadata that a resource would have with the spec `next`. The generation rises if the spec changes. */
 export function withGeneration({ metadata, spec }: FleetState[number], next: unknown): StoredMetadata {
   return sameJson(spec, next) ? metadata : { ...metadata, generation: metadata.generation + 1 };
 }

@@ -42,7 +42,8 @@ export const FIELD_CHANGE_MAX_CHARS = 400;
 export const PLACEHOLDER_METADATA = { uid: "", resourceVersion: "", generation: 1, creationTimestamp: "" };
 
 /**
- * Plans all documents without writing them. Returns the result of each, and the fleet as it would be afterwards.
+ * Simulates applying the manifests, without writing anything. Returns the result of each, and the fleet as it would be
+ * afterwards.
  *
  * @throws {FleetError} `E_CONFLICT` wherever a real `apply` would
  */
@@ -58,7 +59,7 @@ export function planAll(
     const stored = resources.get(key) ?? null;
     const { wanted: { name, labels, spec }, result } = planApply(input, stored);
     const metadata = { ...(stored ? withGeneration(stored, spec) : PLACEHOLDER_METADATA), name, labels };
-    // The compiler cannot see that kind and spec belong together.
+    // The cast is needed because the compiler cannot tell that `spec` matches `kind`.
     resources.set(key, { ...stored, apiVersion: API_VERSION, kind: input.kind, metadata, spec } as FleetState[number]);
     return result;
   });
@@ -66,7 +67,7 @@ export function planAll(
 }
 
 /**
- * Plans all documents, and predicts the effect on devices, including that of new tasks and of schedules.
+ * Simulates applying the manifests, and predicts the effect on devices, including that of new tasks and of schedules.
  *
  * @throws {FleetError} as {@link planAll}
  */
@@ -241,8 +242,8 @@ function* deviceLines({ before, after, deployments: { changed, gained, lost } }:
   if (names.length > 0) yield `deployments: ${bounded(names.join(" "), FIELD_CHANGE_MAX_CHARS)}`;
 }
 
-// Enforces that a version identifies one binary. A device never reinstalls the version it runs, so a rebuilt binary
-// released under the same version would show as complete without reaching any device.
+// The code below ensures that an agent version identifies one binary. A device never reinstalls the version it runs, so
+// a rebuilt binary released under the same version would show as complete without reaching any device.
 
 /** A stored release, or one that is about to be applied and has no status yet. */
 type ReleaseWithStatus = Pick<AgentRelease, "status"> & {
@@ -250,7 +251,9 @@ type ReleaseWithStatus = Pick<AgentRelease, "status"> & {
   readonly spec: Pick<AgentRelease["spec"], "version" | "artifacts">;
 };
 
-/** The release documents that are new, or that change their version or a SHA-256. */
+/**
+ * Returns the release manifests that are new, or that change a stored release's version or one of its SHA-256 digests.
+ */
 export function newBinaries(inputs: readonly ManifestInput[], releases: readonly AgentRelease[]): ReleaseInput[] {
   return inputs.flatMap((input) => {
     if (input.kind !== "AgentRelease") return [];

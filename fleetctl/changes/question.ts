@@ -68,7 +68,7 @@ export async function confirmChange(
 export interface Consequence {
   /** What the user is asked to confirm, such as `Revoke token/3fa85f64`. */
   readonly action: string;
-  /** Completes "This would …". */
+  /** What the command would do, worded to follow "This would …". */
   readonly effect: string;
   readonly details?: readonly string[];
 }

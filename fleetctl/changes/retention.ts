@@ -52,9 +52,9 @@ export function hasEarlierOperator({ status }: FleetDeployment): boolean {
 }
 
 /**
- * Whether the containers were edited after the deployment's targets last took effect. `status.placement` records the
- * spec's generation at that time. A device that is no longer targeted, but still runs the deployment, then has outdated
- * containers.
+ * Whether a deployment's containers were edited after its groups and selector last took effect. If so, a former target
+ * that still runs the deployment has outdated containers. `status.placement` records the generation at which the groups
+ * and selector took effect.
  */
 export function hasNewerWorkload(deployment: FleetDeployment): boolean {
   return workloadGenerationOf(deployment) > (deployment.status?.placement?.generation ?? 0);
@@ -105,9 +105,8 @@ export function retainedBeforeAndAfter(before: FleetState, after: FleetState, no
     const goesOn = earlier.reason === verdict.reason && isSamePlacement(stored.spec, deployment.spec);
     if (goesOn || verdict.reason === "notAccepted") will.set(name, verdict);
   }
-  // Replace each reason with `unconfirmed`, so that `retains` checks a device's labels as well as its groups. It would
-  // skip the labels for `notAccepted`. Labels matter here, because a device can retain only a deployment that it ran
-  // before the change, and running it took both the right groups and the right labels.
+  // Before the change, a device ran a deployment only if both its groups and its labels matched. `retains` checks both
+  // for the reason `unconfirmed`, but skips the labels for `notAccepted`. So replace every reason with `unconfirmed`.
   const had = new Map<string, RemovalVerdict>();
   for (const [name, { placement, reason }] of was) if (reason) had.set(name, { placement, reason: "unconfirmed" });
   return [retainedBy(had), retainedBy(will)];

@@ -145,9 +145,8 @@ function startOf(
     const target = targets.get(id);
     if (gate === "open" && target?.prior === "unfit" && !members.has(id)) return "unfit";
     if (target?.isOnHold && !paused) return "onHold";
-    // `isOnline` is also false if the operator has not written the device's status yet, for example after an import.
-    // Such a device could well be online, so also require that it is known to have gone silent, or has run this version
-    // successfully before.
+    // `isOnline` is also false if the operator has not written the device's status yet, for example after an import. So
+    // count a device as offline only if it is also known to have gone silent, or to have run this version successfully.
     const isOffline = !target?.isOnline && (target?.silentSinceMs !== undefined || target?.prior === "ranWell");
     if ((gate === "open" || gate === "Queued") && isOffline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";

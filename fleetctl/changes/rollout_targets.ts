@@ -43,8 +43,8 @@ export interface RolloutSource {
   readonly entries: ReadonlyMap<string, DeploymentOnDevice>;
   readonly stable: readonly StableVersion[];
   /**
-   * Live details, such as the last heartbeat, keyed by device ID. They are read only for devices that are in their soak
-   * or that a stuck wave is waiting for.
+   * Live details, such as the last heartbeat, keyed by device ID. They are read only for devices that are in their
+   * trial period (soak), or that a stuck wave is waiting for.
    */
   readonly vitals: ReadonlyMap<string, Vitals>;
   /**
@@ -193,7 +193,7 @@ function stagedOf(deployment: FleetDeployment, { entries, record, stable, values
   };
 }
 
-/** A rollout to predict. It spreads either a resource's spec, or changed secrets and labels. */
+/** A rollout to predict. It delivers either a resource's spec, or edited secrets and labels. */
 export interface PredictedRollout {
   readonly part: Part;
   readonly record: RolloutRecord | undefined;

@@ -22,7 +22,10 @@ import { PLACEHOLDER_METADATA } from "./preview.ts";
 import { UNREPORTED } from "./rollout_targets.ts";
 
 export interface Takeover {
-  /** The resources before the import or restore. Changes that were already due then do not count as effects. */
+  /**
+   * The resources before the import or restore. A change that was already due then is not blamed on the import or
+   * restore.
+   */
   readonly before: FleetState;
   readonly after: FleetState;
   /** The deployments that were explicitly deleted. If a deployment is merely missing, its containers stay. */
@@ -42,7 +45,7 @@ export interface Takeover {
   readonly nowMs: number;
 }
 
-/** One thing that happens on one device. */
+/** One effect that an import or a restore has on a device, such as a downgrade or the removal of containers. */
 export interface Effect {
   readonly verb: "downgrade" | "upgrade" | ContainerEffect["verb"];
   /** The text that follows the verb, such as `the containers of deployment/shop`. */

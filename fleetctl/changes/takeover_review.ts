@@ -71,7 +71,7 @@ export async function deletedNames(
 interface TakeoverPreview {
   /** A summary of all effects, worded to complete the sentence "This would …". */
   readonly total: string;
-  /** Empty if there is nothing to confirm. */
+  /** The lines of the preview that give the details. Empty if there is nothing to confirm. */
   readonly lines: readonly string[];
 }
 
@@ -185,7 +185,7 @@ async function rolloutLines(fleet: FleetAccess, { before, ...handover }: Handove
   return startLines(fleetImpact(before, after, [], fleet.nowMs(), sources).rollouts, plainPaint);
 }
 
-/** One line for each effect, the most harmful first. */
+/** Describes each effect and its devices in one line, the most harmful effect first. */
 function effectLines(affected: readonly DeviceEffects[]): string[] {
   const all = affected.flatMap(({ device, effects }) => effects.map((effect) => ({ ...effect, device })))
     .sort((a, b) => VERBS.indexOf(a.verb) - VERBS.indexOf(b.verb));

@@ -25,20 +25,20 @@ interface RunPreview {
   readonly reboot?: true;
   readonly targets: number;
   readonly canaries: number;
-  /** Targets without a recent heartbeat. */
+  /** How many of the task's targets have no recent heartbeat. */
   readonly offline: number;
   /** The ids of the canaries that are offline, if there are any. */
   readonly offlineCanaries?: readonly string[];
   /** How many targets have not reported their capabilities. `fleet-operator` skips them unless they report soon. */
   readonly unknown: number;
-  /** Devices that match but cannot run the workload. They are not targets. */
+  /** How many devices match the task's groups and selector, but cannot run the task. They are not targets. */
   readonly incapable: number;
   readonly incapableCanaries: number;
   /** How many of `incapableCanaries` are left out because a user has put them on hold. Absent if none are. */
   readonly canariesOnHold?: number;
   /** How many of the `incapable` devices are left out because a user has put them on hold. */
   readonly onHold: number;
-  /** Devices that have the labels but are not in an allowed group. They are not targets. */
+  /** How many devices match the task's selector, but are not in an allowed group. They are not targets. */
   readonly unauthorized: number;
   readonly deadlineSeconds: number;
   /** The targets' ids, canaries first. */
@@ -117,7 +117,7 @@ export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>, nowMs =
   };
 }
 
-/** The reason for which the task would fail before upgrading any device. */
+/** Predicts why a task would fail before upgrading any device. Returns undefined if it would not. */
 export function earlyFailure(preview: RunPreview): "NoTargets" | "CanaryIncapable" | undefined {
   const { incapableCanaries, targets, unknown } = preview;
   if (targets > 0 && incapableCanaries === 0) return undefined;
@@ -135,7 +135,7 @@ export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: P
   const names = partialList(devices.slice(0, NAMED_MAX), targets);
   const late = `${counted(offline, "target")}, which must reconnect and finish before the deadline`;
   const silent = `${counted(unknown, "target")}, left out unless the updater reports within ${age(ORPHAN_SETTLE_MS)}`;
-  // Zeros are shown too: whoever confirms should not have to guess what was checked.
+  // Counts of zero are shown too, so that the user who confirms the task can see what was checked.
   const fields: Field[] = [
     ["Fires", "nextTicks" in preview ? ticksCell(preview) : undefined],
     ["Targets", targets === 0 ? toned("none", "bad") : `${counted(targets, "device")} (${names})`],

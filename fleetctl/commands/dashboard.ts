@@ -26,7 +26,7 @@ type Fleetctl = (argv: readonly string[], world: FleetctlWorld) => Promise<ExitC
 /**
  * Adds `fleetctl dashboard`.
  *
- * @param fleetctl Runs the command line behind a button
+ * @param fleetctl Runs a `fleetctl` command when a user clicks a button on the dashboard
  */
 export function addDashboard(root: Command, runner: CommandRunner, fleetctl: Fleetctl): void {
   async function dashboardCommand({ port = 0 }, { fleet, terminal }: CommandContext, signal: AbortSignal) {

@@ -34,9 +34,10 @@ export function parseContainers(command: Command, text: string): RestartTarget {
 }
 
 /**
- * The id of the device that reports this host name, or the name itself if no device does.
+ * Resolves a host name to the id of the device that reports it. Returns `name` unchanged if it is already a device's
+ * id, or if no device reports it.
  *
- * @throws {FleetError} `E_NOT_FOUND` if several do; `E_USAGE` if none does, and the name cannot be an id either
+ * @throws {FleetError} `E_NOT_FOUND` if several devices report it; `E_USAGE` if none does, and it is not a valid id
  */
 export async function idOfHost(name: string, devices: readonly Device[], terminal: Terminal): Promise<string> {
   if (devices.some(({ metadata }) => metadata.name === name)) return name;

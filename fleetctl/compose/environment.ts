@@ -89,7 +89,7 @@ async function envFileOf(item: Field, get: (name: string) => string | undefined)
   return new Map();
 }
 
-/** The format of `docker run --env-file`: no quotes, and no variables. */
+/** Parses an env file in the format of `docker run --env-file`, which gives quotes and variables no special meaning. */
 function parseRaw(text: string): Map<string, string> {
   return new Map([...text.matchAll(/^[ \t]*([^\s#=]+)=(.*)/gm)].map(([, name = "", value = ""]) => [name, value]));
 }

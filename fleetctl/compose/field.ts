@@ -65,7 +65,7 @@ export class Field {
     return isMapping(this.written);
   }
 
-  /** The file that gave the value. */
+  /** The last Compose file that defines this value. */
   get file(): ComposeFile {
     const layer = this.layers.at(-1);
     if (layer === undefined) throw new TypeError(`${pathText(this.path)} is in no file`);
@@ -110,7 +110,8 @@ export class Field {
   }
 
   /**
-   * The members of a mapping that may also be written as a list of `NAME` or `NAME=VALUE`.
+   * Returns the members of a mapping, such as `environment`, that may also be written as a list of `NAME` or
+   * `NAME=VALUE`.
    *
    * @param implied The value that a `NAME` alone stands for
    */

@@ -10,11 +10,11 @@ export interface Finding {
    * would behave differently, and fails the command unless `--waive` accepts it. An `error` always fails the command.
    */
   readonly kind: "note" | "warning" | "loss" | "error";
-  /** `FILE:LINE` */
+  /** Where the problem is in the Compose project, as `FILE:LINE`. */
   readonly place: string;
-  /** For example `["services", "web", "ports", 0]`. */
+  /** The path of the Compose key that has the problem, such as `["services", "web", "ports", 0]`. */
   readonly path: readonly (string | number)[];
-  /** The reason, and what to do. */
+  /** What the problem is, and what the user should do about it. */
   readonly message: string;
 }
 

@@ -18,7 +18,8 @@ type Schemas = Readonly<Record<string, Schema>>;
 const { podmanV0, ...deploymentFields } = schemaOf(fleetDeploymentSpec).properties ?? {};
 /** The fields of a deployment's spec, other than its containers. */
 export const DEPLOYMENT_FIELDS: Schemas = deploymentFields;
-// A container cannot be renamed, because the other services know it by the name of its service.
+// Leave `name` out of the container fields that `x-harmony-fleet` can set. A container must keep the name of its
+// service, because the other services reach it by that name.
 const { name: _name, ...CONTAINER_FIELDS } = podmanV0?.properties?.containers?.items?.properties ?? {};
 
 /** Maps three fields of a deployment to their shorter names under `x-harmony-fleet`. */
@@ -109,7 +110,10 @@ function isCommandLine(key: string): boolean {
   return key === "command" || key === "entrypoint";
 }
 
-/** Merges as an override file does: mappings key by key, and lists other than command lines by appending. */
+/**
+ * Merges two values as Compose merges an override file. Mappings are merged key by key. Lists are appended, except for
+ * `command` and `entrypoint`, which are replaced.
+ */
 function mergeValues(converted: unknown, added: unknown, key = ""): unknown {
   if (Array.isArray(converted) && Array.isArray(added) && !isCommandLine(key)) return [...converted, ...added];
   if (!isMapping(converted) || !isMapping(added)) return added;

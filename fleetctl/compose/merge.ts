@@ -28,7 +28,7 @@ export interface ProjectLayers {
   readonly services: ReadonlyMap<string, readonly Layer[]>;
 }
 
-/** Where `extends` looks for a service. */
+/** A Compose file or project in which `extends` looks up the service to inherit from. */
 interface Source extends ProjectLayers {
   readonly resets: Resets | undefined;
 }
@@ -51,7 +51,7 @@ export async function mergeDocuments(
   for (const { layer, resets } of documents) {
     let included = NOTHING;
     for (const item of new Field([], [layer], findings).get("include").items()) {
-      // Of two included projects, the first wins.
+      // If two included projects define the same value, the one that is included first wins.
       included = mergeLayers(await readIncluded(item, [...including, resolve(layer.file.name)]), included);
     }
     const source = { ...mergeLayers(included, layersOfDocument(layer, findings), resets), resets };

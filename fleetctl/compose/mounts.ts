@@ -25,13 +25,13 @@ import { parseBoolean, parseFileMode, parseMebibytes, parseNumericMode } from ".
 /** An item of a service's `volumes`. */
 interface Mount {
   readonly field: Field;
-  /** `local` is a path in the project or under `~`. */
+  /** The type of mount. `local` means a path in the Compose project or under `~`. */
   readonly kind: "volume" | "device path" | "local" | "tmpfs";
   /** The volume's name or the path. Empty for an anonymous volume. A local path is absolute, or begins with `~`. */
   readonly source: string;
   readonly target: string;
   readonly readOnly: boolean;
-  /** The service's `user`. Undefined if the image decides. */
+  /** The service's `user`. Undefined if the service sets none, so that the image's default applies. */
   readonly user: string | undefined;
   readonly hasReadOnlyRoot: boolean;
 }
@@ -158,7 +158,7 @@ async function convertMount(mount: Mount, service: Field, context: MountContext)
   const declared = context.root.get("volumes").get(source);
   if (declared.layers.length === 0) field.error(`names ${source}, which is not under the top-level volumes`);
   const external = declared.get("external");
-  // Older files write `external: {name: NAME}`.
+  // A mapping also marks a volume as external, because older Compose files write `external: {name: NAME}`.
   const isExternal = external.isMapping || external.read(parseBoolean);
   if ((declared.get("driver").text() ?? "local") !== "local") {
     declared.get("driver").loss("devices have only local volumes; mount the storage on the device, and name its path");

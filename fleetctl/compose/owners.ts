@@ -16,7 +16,7 @@ interface Mount {
   readonly field: Field;
   readonly source: string;
   readonly readOnly: boolean;
-  /** The service's `user`. Undefined if the image decides. */
+  /** The service's `user`. Undefined if the service sets none, so that the image's default applies. */
   readonly user: string | undefined;
   readonly hasReadOnlyRoot: boolean;
 }

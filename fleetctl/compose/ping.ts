@@ -13,7 +13,10 @@ interface Container {
   readonly capabilities: { readonly add: string[]; readonly drop: string[] };
 }
 
-/** What may stand before a program's name: the shell's keywords, and programs that run another. */
+/**
+ * Matches a word that can come before a program's name in a command: a shell keyword, a wrapper such as `timeout`, or
+ * the wrapper's option or number.
+ */
 const PREFIX_REGEXP = /^(?:!|if|then|elif|else|while|until|do|exec|(?:\S*\/)?(?:busybox|timeout|watch)|-\S+|\d+\w?)$/;
 const PING_REGEXP = /^(?:\/\S*\/)?ping[46]?$/;
 

@@ -18,7 +18,7 @@ import { parseBoolean, parseDecimal, parseMebibytes, parseSeconds, splitCommand 
 /** Linux capabilities that Compose files add to control the host. A rootless container gets no such control. */
 const HOST_CAPABILITIES = ["SYS_BOOT", "SYS_MODULE", "SYS_NICE", "SYS_RAWIO", "SYS_TIME"];
 
-/** Completes a name as Docker does: `redis` is `docker.io/library/redis:latest`. */
+/** Expands a short image name as Docker does: `redis` becomes `docker.io/library/redis:latest`. */
 function qualifyImage(name: string): string {
   const [, registry = "docker.io", path = ""] = /^(?:(localhost|[^/]*[.:][^/]*)\/)?(.*)$/s.exec(name) ?? [];
   const isOfficial = registry === "docker.io" && !path.includes("/");

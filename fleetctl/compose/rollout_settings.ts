@@ -1,5 +1,5 @@
 /**
- * Reads which devices get a stack, and when, from `x-harmony-fleet` at the top level of the Compose file.
+ * Reads which devices get a deployment, and when, from `x-harmony-fleet` at the top level of the Compose file.
  *
  * @module
  */

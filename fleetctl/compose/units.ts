@@ -1,5 +1,5 @@
 /**
- * The small notations of Compose: durations, sizes, modes and command lines. Each parser throws a `SyntaxError`.
+ * Parses Compose's durations, sizes, file modes and command lines. Each parser throws a `SyntaxError` for bad input.
  *
  * @module
  */
@@ -35,7 +35,7 @@ export function parseBoolean(text: string): boolean {
   return /^(?:t|y|on)/i.test(text);
 }
 
-/** Permission bits, as four octal digits. */
+/** Parses an octal file mode, and returns it as four digits, such as `0440`. */
 export function parseFileMode(text: string): string {
   const [, digits] = /^(?:0o?)?([0-7]{3,4})$/.exec(text) ?? [];
   if (digits === undefined) throw new SyntaxError("must be an octal mode, such as 0440");

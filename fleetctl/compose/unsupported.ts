@@ -8,7 +8,7 @@ import type { Field } from "./field.ts";
 
 type Reasons = readonly (readonly [keys: string, message: string])[];
 
-/** Keys that can be dropped without changing what the stack does, each with its note. */
+/** The Compose keys that can be dropped without changing what the application does, each with a note for the user. */
 const HARMLESS: Reasons = [
   ["expose", "is not needed: the containers of a deployment reach all of each other's ports"],
   ["logging", "is left out: devices have no choice of log driver; read them with 'fleetctl logs'"],

@@ -70,7 +70,10 @@ function substitute(reference: string, variables: Variables, depth: number): str
   return "";
 }
 
-/** A comment, a blank line, or a name with an optional value. A quoted value may span lines. */
+/**
+ * Matches one statement of an env file: a comment, a blank line, or a name with an optional value. A quoted value may
+ * span lines.
+ */
 const STATEMENT_REGEXP = new RegExp(
   String.raw`[^\S\n]*(?:#.*|(?:export[ \t]+)?(?<name>[\w.[\]-]+)[ \t]*(?:[=:][^\S\n]*` +
     String.raw`(?:(?<quote>["'])(?<quoted>(?:\\[^]|(?!\k<quote>)[^\\])*)\k<quote>[^\S\n]*(?:#.*)?` +

@@ -15,7 +15,7 @@ const COLLECTED_MAX_CHARS = 256 * 1_024 * 1_024;
 /** How many characters each line and each page count towards `COLLECTED_MAX_CHARS`, on top of their text. */
 const OVERHEAD_CHARS = 64;
 
-/** An age in s, or a time by the device's clock in µs. */
+/** A point in time in a log: either an age in s, or an absolute time by the device's clock in µs. */
 export type LogTime = { readonly ageS: number } | { readonly atUs: number };
 
 export interface LogQuery {

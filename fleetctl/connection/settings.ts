@@ -102,7 +102,8 @@ export async function resolveConnection(
   const file = configFileOf(flags, environment);
   const config = file === undefined ? null : await loadConfig(file);
   const settings = connectionSettings(flags, environment, config);
-  // Checked now, because a missing file would later look like a refused login.
+  // Check now that the login's secret file and the CA file are readable. A missing file would later look like a refused
+  // login.
   for (const path of [secretFileOf(settings.auth), settings.caFile].filter((path) => path !== undefined)) {
     try {
       (await Deno.open(path, { read: true })).close();

@@ -1,5 +1,5 @@
 /**
- * A valid manifest in the flat form that the commands work with. `lib/manifest/` decides what is valid.
+ * Converts a valid manifest to the flat form that the commands work with. `lib/manifest/` decides what is valid.
  *
  * @module
  */
@@ -18,7 +18,7 @@ export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
   readonly kind: K;
   readonly name: string;
   readonly spec: Spec;
-  /** If absent, the stored labels are kept. */
+  /** The resource's labels. If the manifest omits them, the stored labels are kept. */
   readonly labels?: Labels;
   readonly annotations?: AnnotationEdits;
   /** On Kubernetes, this must match the namespace that fleetctl uses. The embedded store ignores it. */

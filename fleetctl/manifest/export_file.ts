@@ -45,7 +45,10 @@ const DISPENSABLE_KINDS: readonly ResourceKind[] = ["FleetDeployment", "TaskSche
 export interface MovedResource<K extends ResourceKind = ResourceKind> extends ResourceInput<K> {
   readonly kind: K;
   readonly annotations?: Annotations;
-  /** Contains what the operator cannot work out again, such as the releases that have failed on a device. */
+  /**
+   * The resource's status. It is exported because the operator cannot work out all of it again, such as the releases
+   * that have failed on a device.
+   */
   readonly status?: ResourceOf[K]["status"];
 }
 

@@ -36,7 +36,7 @@ export interface PlacedProblem extends ManifestProblem {
   readonly file: string;
   readonly document?: number;
   readonly line?: number;
-  /** `Kind/name` of the document, if readable. */
+  /** The document's kind and name as `Kind/name`, if they can be read. */
   readonly subject?: string;
 }
 
@@ -98,7 +98,7 @@ function readInto(file: string, document: YamlDocument, inputs: PlacedInput[], p
     }
     const place = defined({ file, document: number, subject: subjectOf(item) });
     for (const wrong of decoded.problems) {
-      // Locating a problem walks the document, so only those that will be shown are located.
+      // Finding a problem's line number walks the whole document, so do it only for the problems that will be shown.
       if (problems.length + found.length >= FLEETCTL_PROBLEMS_MAX) found.push({ ...wrong, ...place });
       else found.push({ ...withHint(wrong, item, base, document), ...place, line: document.lineOf(wrong.path) });
     }

@@ -41,7 +41,7 @@ export interface YamlDocument {
   readonly lineOf: (path: string) => number;
   /** Searches this document for an invisible character, such as a no-break space, that could explain an error. */
   readonly invisible: () => InvisibleCharacter | undefined;
-  /** The source text of an unquoted scalar. */
+  /** Returns the source text of the field at `path`, if its value is an unquoted scalar. */
   readonly plainSourceOf: (path: string) => string | undefined;
 }
 
@@ -278,7 +278,7 @@ const MISPLACED_REGEXP = new RegExp(
 
 interface InvisibleCharacter {
   readonly line: number;
-  /** For example `no-break space (U+00A0)`. */
+  /** The character's name for error messages, such as `no-break space (U+00A0)`. */
   readonly name: string;
 }
 

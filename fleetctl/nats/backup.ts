@@ -52,7 +52,7 @@ const savedBucket = object({
   name: oneOf(Object.values(BUCKETS)),
   config: serverFields,
   state: serverFields,
-  /** The digest of the bucket's archive. Absent for the heartbeats, which have no archive. */
+  /** The digest of the bucket's archive. Absent for the heartbeat bucket, which has no archive. */
   sha256: optional(sha256Hex),
 });
 const manifest = object({ schema: oneOf([1]), createdAt: instant, buckets: list(savedBucket, Infinity, 1) });
@@ -75,7 +75,7 @@ export async function requireWholeData(core: BusCore, what: string): Promise<voi
 
 interface BackupSteps {
   readonly onBucket: OnBucket;
-  /** Ends the backup by throwing, if there is no room for this many more bytes. */
+  /** Called before each write to an archive. It throws to end the backup if there is no room for `bytes` more bytes. */
   readonly beforeWrite: (bytes: number) => void;
   readonly saveKeys: () => Promise<void>;
 }
@@ -146,7 +146,10 @@ export function isDataLostBetween(earlier: Folder, later: Folder): boolean {
   return hasGoneBack;
 }
 
-/** Reads the state of each archived bucket. A damaged manifest gives none, so that it cannot prevent new backups. */
+/**
+ * Reads the state of each archived bucket from a backup's manifest. Returns an empty map if the manifest is damaged, so
+ * that a damaged backup cannot prevent new ones.
+ */
 function archivedStates(folder: Folder): Map<BucketName, StreamFacts["state"]> {
   try {
     const archived = folder.readJson(MANIFEST_FILE, manifest)?.buckets.filter(({ sha256 }) => sha256 !== undefined);
@@ -338,8 +341,8 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
 export const STILL_CONNECTED = "an operator or dashboard is connected, or fleetctl is watching";
 
 export async function isAnybodyWatching(core: BusCore): Promise<boolean> {
-  // Check both buckets. An operator process on Kubernetes watches only the first of them, and a dashboard only the
-  // second.
+  // Look for watchers on both buckets. An operator process on Kubernetes watches only `deviceInfo`, and a dashboard
+  // only `resources`.
   for (const name of [BUCKETS.deviceInfo, BUCKETS.resources]) {
     if (await readStreamFacts(core, streamName(name)) !== null && await isWatched(core, name)) return true;
   }

@@ -15,11 +15,13 @@ import { type Folder, makeFolder } from "./folder.ts";
 import { LOCK_FILE, lockFolder } from "./folder_change.ts";
 import { DEFAULT_FOLDER } from "./plan.ts";
 
-/** The subfolder of a backup in which `install.sh --restore` expects the copy. */
+/**
+ * The subfolder of a backup that holds the copy of the control plane's folder. `install.sh --restore` expects it there.
+ */
 const KEYS_FOLDER = "keys";
 
 interface KeyFile {
-  /** Relative to the control plane's folder. */
+  /** The file's path, relative to the control plane's folder. */
   readonly name: string;
   readonly bytes: Uint8Array;
   readonly modifiedAt: Date;

@@ -167,7 +167,7 @@ export async function otherNames(chain: string, hosts: readonly string[]): Promi
 
 function covers({ type, value }: { readonly type: string; readonly value: string }, host: string): boolean {
   if (isIP(host) === 0) return type === "dns" && [host, host.replace(/^[^.]+/, "*")].includes(value.toLowerCase());
-  // An IPv6 address has many spellings.
+  // Normalize addresses before comparing them, because one IPv6 address can be written in many ways.
   const normalizeAddress = (address: string) => URL.parse(`http://[${address}]`)?.host ?? address;
   return type === "ip" && normalizeAddress(value) === normalizeAddress(host);
 }

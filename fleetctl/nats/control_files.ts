@@ -207,7 +207,7 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
     return { servers: serverUrls(plan), user, passwordFile: `${base}password`, caFile: `${base}${CA_FILE}` };
   };
   const fieldsOf = (name: string) => folder.readJson(name, (value): Record<string, unknown> => Object(value));
-  // Fields that a person has added stay.
+  // Merge into the existing JSON file, so that fields which a person has added are kept.
   const merge = (name: string, fields: object) => folder.write(name, jsonText({ ...fieldsOf(name), ...fields }));
   const forService = (role: keyof typeof USERS, fields: object) =>
     merge(`${role}/${role}.json`, { nats: login(role, USERS[role], `${plan.targetDir}/${role}/`), ...fields });

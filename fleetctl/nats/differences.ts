@@ -42,7 +42,7 @@ const EXAMPLES_MAX = 3;
 
 /** The first nats-server version on which each feature works, and what goes wrong in earlier versions. */
 const MINIMUM_VERSIONS = {
-  // Earlier servers encrypt their requests to the auth callout with the wrong key (CVE-2023-46129).
+  // Before 2.10.4, nats-server encrypts its requests to the auth callout with the wrong key (CVE-2023-46129).
   callout: ["2.10.4", "admits no device with a token"],
   // In 2.10.23 to 2.10.29, the server's `setSystemAccount` races with the goroutine that sends Raft messages. A server
   // that loses this race accepts clients, but stays behind until it is restarted. No setting avoids that.

@@ -102,7 +102,7 @@ async function savePending({ path }: Folder, text: string | null): Promise<void>
 async function finish(folder: Folder): Promise<void> {
   if (folder.changes.size === 0) return;
   await folder.save();
-  // Temporary files that a crash has left behind may contain passwords.
+  // Delete any temporary files that a crash has left behind, because they may contain passwords.
   const parents = new Set([".", ...[...folder.changes.keys()].map((name) => dirname(name))]);
   for (const parent of parents) await removeStaleTemps(osFileSystem, join(folder.path, parent));
   await savePending(folder, null);

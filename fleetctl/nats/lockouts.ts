@@ -136,7 +136,7 @@ function mayHaveRun({ isRemote, store }: ServedSettings): boolean {
   }
 }
 
-/** Why some devices would reject a certificate from another CA than today's; null if all would accept it. */
+/** Explains why some devices would reject a server certificate from a new CA. Returns null if all would accept it. */
 async function findDistrustReason(
   before: ServedSettings,
   after: ServedSettings,

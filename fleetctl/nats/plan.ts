@@ -50,7 +50,7 @@ const name = text({
   pattern: /^\w[\w.-]*$/,
 });
 
-/** Splits `NAME=VALUE`. */
+/** Parses `NAME=VALUE` as a claim that a device's OpenID token must contain. */
 function claimOf(pair: string): TokenSettings["requiredClaim"] {
   const [name = "", ...value] = pair.split("=");
   return { name, value: value.join("=") };

@@ -31,7 +31,7 @@ const trialName = () => TRIAL_PREFIX + randomBytes(4).toString("hex");
  */
 const NEWER_FORMAT = "NATSARC1";
 
-/** A stream as the restore will create it. */
+/** A NATS stream from the backup, described as the restore will create it. */
 export interface RestoredStream extends StreamFacts {
   readonly bucket: string;
   /** Reads the stream's archive. Absent if the stream starts empty. */

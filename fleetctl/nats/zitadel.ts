@@ -33,7 +33,7 @@ interface User {
   readonly machine?: { readonly accessTokenType?: string };
 }
 
-/** Why a key for this user would not let the device in; null if it would. */
+/** Explains why a device could not log in with a key of this Zitadel user. Returns null if it could. */
 function userProblem({ state, machine }: User): string | null {
   if (machine === undefined) return "that ID belongs to a person";
   if (state !== "USER_STATE_ACTIVE") return "it exists, but is not active; delete its old keys, and reactivate it";

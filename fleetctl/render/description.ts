@@ -1,5 +1,6 @@
 /**
- * Renders a description as text, escaping the control characters in whatever a device reported.
+ * Renders the description of a resource as text for the terminal. It escapes control characters, because some of the
+ * text comes from devices.
  *
  * @module
  */

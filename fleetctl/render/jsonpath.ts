@@ -6,13 +6,13 @@
 import { InvalidArgumentError } from "commander";
 import { printableJsonLine, withControlsEscaped } from "../../lib/printable.ts";
 
-/** Returns the values that match; none for a missing field. */
+/** A compiled JSONPath. It returns the values that match, or an empty list for a missing field. */
 export type Path = (value: unknown) => unknown[];
 export type Template = (value: unknown) => string;
 
 const QUOTED = String.raw`"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'`;
 const LITERAL = new RegExp(`^(?:${QUOTED})$`);
-/** Plain text, or an expression in braces. */
+/** Matches one piece of a JSONPath template: either plain text, or an expression in braces. */
 const PIECE = new RegExp(String.raw`([^{]+)|\{((?:${QUOTED}|[^{}"'])*)\}`, "gy");
 /**
  * Matches one step of a path, which is one of:

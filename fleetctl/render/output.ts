@@ -35,7 +35,7 @@ export function yamlStream(values: readonly unknown[]): string {
 
 /** One YAML document that is safe to print, and means the same in YAML 1.1 and 1.2. */
 export function yamlText(value: unknown): string {
-  // Quotes what YAML 1.1 would not read as a string: `yes`, `1:30`, dates.
+  // `compat` puts quotes around strings that YAML 1.1 would read as another type, such as `yes`, `1:30` or a date.
   const document = new Document(value, { compat: "yaml-1.1", aliasDuplicateObjects: false });
   visit(document, {
     Scalar: (_, node) => {

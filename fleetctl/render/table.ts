@@ -68,7 +68,7 @@ export function renderRows({ columns, rows }: Grid, places: readonly Place[], la
   }).join("");
 }
 
-/** One row, which takes several lines if a cell wraps. */
+/** Renders one row of a table. The row takes several lines if a cell wraps. */
 function renderLines(
   columns: Grid["columns"],
   cells: readonly Cell[],

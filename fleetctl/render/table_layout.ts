@@ -18,7 +18,7 @@ const WRAPPED_LINES = 2;
 export interface Measure extends Pick<Column<never>, "cuttable" | "optional"> {
   readonly widestChars: number;
   readonly longestWordChars: number;
-  /** Whether no row has a value. */
+  /** Whether the column is empty in every row. */
   readonly isEmpty: boolean;
 }
 

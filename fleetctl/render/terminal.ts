@@ -1,5 +1,5 @@
 /**
- * The standard streams: colours, questions, notes and progress.
+ * Handles the terminal for `fleetctl`: it prints coloured text, notes and progress, and asks questions.
  *
  * @module
  */
@@ -19,7 +19,7 @@ const CODES: Readonly<Record<Tone, number>> = { good: 32, busy: 33, bad: 31, fai
 
 export const plainPaint: Paint = (text) => text;
 
-/** Uses the terminal's own palette, which suits its background. */
+/** Colours text with ANSI codes. It uses the terminal's own palette, which suits the terminal's background. */
 export const ansiPaint: Paint = (text, tone) =>
   tone === undefined || text === "" ? text : `\u001b[${CODES[tone]}m${text}\u001b[0m`;
 
@@ -76,7 +76,7 @@ async function confirm(question: string): Promise<boolean | null> {
 }
 
 async function askHidden(question: string): Promise<Uint8Array> {
-  // Raw mode also turns off the editing keys and Ctrl-C, so they are handled here.
+  // Raw mode hides what the user types. It also turns off the editing keys and Ctrl-C, so the loop below handles those.
   Deno.stdin.setRaw(true);
   try {
     await writeAll(Deno.stderr, `${question} `);
@@ -130,7 +130,7 @@ export function say(terminal: Terminal, text: string): Promise<void> {
   return terminal.out(wrapLines(text, terminal.width));
 }
 
-/** Like {@link say}, on standard error. */
+/** Prints prose to standard error, wrapped between words on a terminal. */
 export function sayAside(terminal: Terminal, text: string): Promise<void> {
   return terminal.err(wrapLines(text, terminal.errIsTerminal ? terminal.width : null));
 }
@@ -143,7 +143,7 @@ export function note(terminal: Terminal, text: string): Promise<void> {
 interface ProgressPace {
   readonly afterMs: number;
   readonly everyMs: number;
-  /** Used instead of `everyMs` when standard error is not a terminal. */
+  /** The time between progress lines when standard error is not a terminal, in ms. It replaces `everyMs` then. */
   readonly everyInLogMs: number;
 }
 
@@ -168,7 +168,7 @@ export async function withProgress<T>(
   let detail = "";
   let shown: Promise<void> | undefined;
   let isAside = false;
-  // A closed standard error must not fail the work.
+  // Ignore write errors, so that a closed standard error does not make the command fail.
   const write = (text: string) => terminal.err(text).catch(() => {});
   const show = () => {
     const text = `fleetctl: ${what}${detail === "" ? "" : `, ${detail}`} (${duration(performance.now() - startMs)})`;

@@ -66,7 +66,7 @@ export interface KubeEvent {
   readonly object: KubeObject;
 }
 
-/** The body of an error. */
+/** The body of an error response from the Kubernetes API. */
 interface KubeStatus {
   readonly kind?: string;
   readonly code: number;

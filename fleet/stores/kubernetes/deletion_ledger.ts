@@ -138,8 +138,8 @@ export class DeletionLedger {
   }
 
   /**
-   * Decides for each recorded resource that Kubernetes no longer lists whether it was deleted on purpose or lost. Call
-   * it after the last page of the list.
+   * Classifies each resource that NATS has a record of, but that Kubernetes no longer lists, as deleted on purpose or
+   * lost. Call it after reading the last page of the list.
    *
    * @returns the names that were deleted, now or earlier
    */

@@ -74,8 +74,8 @@ const base64 = optional((value, path) => {
 });
 
 /**
- * A decoder that refuses an unsupported field. kubectl obeys such a field. If this client ignored it, the two would
- * connect in different ways or as different users.
+ * Builds a decoder that rejects a kubeconfig field which kubectl supports and this client does not. Ignoring the field
+ * would make this client connect differently from kubectl, or as a different user.
  */
 const unsupported = (instead: string) =>
   optional((value, path) => {
@@ -158,7 +158,7 @@ export function readKubeconfig(files: readonly string[], choice: ContextChoice =
     const server = cluster.server.replace(/\/$/, "");
     const namespace = namespaceName(choice.namespace ?? (context.namespace || "default"), "namespace");
     const proxyUrl = cluster["proxy-url"] || undefined;
-    // As with kubectl, no login is sent in the clear. `kubectl proxy` needs none.
+    // Like kubectl, send no credentials over unencrypted HTTP. `kubectl proxy` needs none.
     if (server.startsWith("http:")) return { server, namespace, proxyUrl };
     if (cluster["tls-server-name"] !== new URL(server).hostname) {
       unsupported("use a name from the certificate as the server")(
@@ -204,7 +204,7 @@ export async function readMaterial(material: Material | undefined): Promise<stri
   return material && ("value" in material ? material.value : await readText(material.file)).trim();
 }
 
-/** Reads a text file whatever its permissions, because Kubernetes mounts tokens readable for all. */
+/** Reads a text file without checking its permissions, because Kubernetes mounts tokens as world-readable files. */
 async function readText(file: string): Promise<string> {
   return decodeWrittenText(
     await readGuardedFile(file, { what: "file", maxBytes: KUBECONFIG_MAX_BYTES, forbiddenMode: 0 }),

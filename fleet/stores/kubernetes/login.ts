@@ -18,7 +18,7 @@ const KUBE_LOGIN_REREAD_MS = 60_000;
 /** How long an exec plugin may take, in ms: a person may have to log in with a browser. */
 const KUBE_EXEC_TIMEOUT_MS = 300_000;
 
-/** What a request needs to be authenticated. */
+/** The HTTP client and headers that authenticate a request to Kubernetes. */
 export interface KubernetesSession {
   readonly client: Deno.HttpClient;
   readonly headers: Readonly<Record<string, string>>;

@@ -45,7 +45,9 @@ function isOf(manager: string): (entry: ManagedFields) => boolean {
   return (entry) => entry.manager === manager && entry.subresource === undefined;
 }
 
-/** The fields that a manager already owns in an object, together with the `added` ones. */
+/**
+ * Returns the labels and spec fields that a Kubernetes field manager already owns in an object, plus those in `added`.
+ */
 export function claimOf(object: KubeObject, manager: string, added: Claim): Claim {
   const fields = entriesOf(object).find(isOf(manager))?.fieldsV1;
   const names = (set: FieldSet = {}) => Object.keys(set).map((key) => key.slice("f:".length));

@@ -1,5 +1,5 @@
 /**
- * The fleet's resources as Kubernetes objects: their paths, and their decoding.
+ * Builds the API paths of the fleet's resources in Kubernetes, and decodes Kubernetes objects as resources.
  *
  * @module
  */

@@ -84,8 +84,8 @@ async function approveCommand(core: BusCore, options: ApproveOptions, runner: Co
       await note(terminal, `no device "${name}" waits for approval${hint}`);
       runner.exitCode = EXIT.notFound;
     } else if (rival !== undefined) {
-      // Two machines claim the same name. Suppose that a new machine took over an old machine's name, and the server
-      // later lost the devices' keys. If both machines reconnect, both ask for approval under that name.
+      // Two machines ask for approval under the same name. This can happen if a new machine took over an old machine's
+      // name, the server later lost the devices' keys, and both machines then reconnect.
       const remedy = "revoke it, and let the right machine join again";
       await note(terminal, `Cannot approve ${name}: several keys ask for that name; ${remedy}`);
       runner.exitCode = EXIT.conflict;

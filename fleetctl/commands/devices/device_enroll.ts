@@ -207,7 +207,7 @@ function readSavedKey(out: Folder, file: string, deviceId: string): ServiceKey |
   return key;
 }
 
-// Generates device keys for OpenID issuers that, unlike Zitadel, do not hand out keys.
+// The functions below generate device keys for OpenID issuers that, unlike Zitadel, do not hand out keys.
 
 /** Generates an RSA key, and returns it in the file format that the agent reads. */
 function generateKeyFile(deviceId: string): string {

@@ -107,9 +107,9 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
   const token = (await TOKENS.get(logins, successor.record.tokenId))?.record;
   const plan = planHandover(old, fresh, successor, token?.groups ?? []);
   const mayBeConnected = !needsApproval(successor.record);
-  // Renaming needs an up-to-date auth callout. Older callouts write no heartbeat, so check for one. After the rename,
-  // the device can reconnect with a proof of admission that still names its former id. An older callout would then
-  // wrongly conclude that the device's record was lost.
+  // Renaming a device needs a current auth callout (the service that checks logins). Only current ones write a
+  // heartbeat, so check for it. The renamed device can reconnect with a proof of admission that still names its former
+  // id. An older callout would then wrongly conclude that the device's record was lost.
   if (mayBeConnected && await logins.get(CALLOUT_HEARTBEAT_KEY) === null) {
     throw conflictError("replace", "Device", old.id, "no callout of this release runs; start or upgrade fleet-callout");
   }

@@ -159,7 +159,7 @@ async function reviewAndChange(
   return exitCode;
 }
 
-/** Writes the change to each device, and prints what came of it. */
+/** Applies an edit to the spec of each named device, and prints the result for each. */
 export async function changeDevices(
   names: readonly string[],
   change: DeviceSpecEdit,
@@ -172,8 +172,8 @@ export async function changeDevices(
     items: [...new Set(names)],
     run: async (name) => {
       const result = await changeFields(change.verb.toLowerCase(), fleet.store, "Device", name, change.fields);
-      // An error from `change.notes` is held back until `done` has printed the result, because the device has already
-      // been changed.
+      // The device has already been changed, so its result must be printed even if `change.notes` fails. Ignore that
+      // error here. `done` throws it after printing the result.
       const notes = Promise.resolve(result && change.notes?.(result.resource, fleet));
       await notes.catch(() => {});
       return { result, notes };

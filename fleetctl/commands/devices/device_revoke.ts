@@ -238,7 +238,7 @@ async function unrevokeCommand(
 ): Promise<ExitCode> {
   let exitCode: ExitCode = EXIT.ok;
   for (const name of names) {
-    // The device is reinstated before it may log in, so that it finds its deployments when it connects.
+    // Restore the Device's spec before allowing it to log in again, so that it finds its deployments when it connects.
     const device = await changeFields("reinstate", fleet.store, "Device", name, unrevokeFields);
     const isListed = logins !== null && await REVOCATIONS.get(logins, name) !== null;
     if (isListed) await liftRevocation(logins, name, keysOf(name));

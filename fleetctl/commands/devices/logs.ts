@@ -219,7 +219,8 @@ async function showLogs(
       id = crypto.randomUUID();
       problem = undefined;
     } catch (error) {
-      // Most errors are temporary: the device may be rebooting, or the container may be being replaced.
+      // Keep trying after most errors, because they are temporary. For example, the device is rebooting, or its
+      // container is being replaced.
       if (!isFleetError(error) || error.code === "E_OUTPUT_CLOSED" || error.code === "E_BUS_CLOSED") throw error;
       if (error.message !== problem) await note(terminal, `${error.message}; still trying`);
       problem = error.message;

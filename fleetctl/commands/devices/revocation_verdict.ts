@@ -1,5 +1,5 @@
 /**
- * Whether a revoked device has lost its access, and what is left for a person to do.
+ * Decides whether a revoked device has lost its access, and what the user still has to do.
  *
  * @module
  */

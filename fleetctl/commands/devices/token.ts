@@ -96,7 +96,7 @@ interface ExtendOptions {
   readonly uses?: number;
 }
 
-/** Adds `--group` and `--label`. */
+/** Adds the options `--group` and `--label`, which set the groups and labels of devices. */
 export function addPlacementOptions(command: Command): Command {
   const group = (name: string, previous?: string[]) =>
     decodeArgument(command, () => groupsFormat([...new Set(collect(name, previous))], "--group"));

@@ -209,8 +209,9 @@ async function resumeCommand(
     const bus = new NatsBus(core);
     const history = await bus.bucket(BUCKETS.taskHistory);
     await recordResume(history);
-    // Schedules stored in NATS have forgotten their runs since the backup. Record the restore's time, so that they do
-    // not repeat those runs. Schedules in Kubernetes are not part of the backup, and forget nothing.
+    // A restore makes the schedules in NATS forget the runs that they started after the backup. Record the restore's
+    // time, so that they do not repeat those runs. Schedules in Kubernetes are not part of the backup, and forget
+    // nothing.
     const isEmbedded = (await readActiveStore(bus))?.namespace === undefined;
     if (isEmbedded) await recordRestore(history, restoredAt);
   } catch (error) {

@@ -154,7 +154,8 @@ async function initCommand(options: InitOptions, runner: CommandRunner): Promise
   const { world } = runner;
   const site = await readTlsFiles(options, world);
   const change = (folder: Folder) => initialize(folder, options, site, runner);
-  // For a new folder, a dry run validates the input first. The real run would create the folder even for bad input.
+  // If the folder is new, validate the input with a dry run first. The real run would create the folder even for bad
+  // input.
   if (!options.dryRun && new Folder(options.dir).list("").length === 0) await previewChange(options.dir, change, world);
   if (willAsk(options, world.terminal)) {
     const { result: { lockedOut: details } } = await previewChange(options.dir, change, world);

@@ -98,7 +98,7 @@ async function readAuthorities(file: string, { world }: CommandRunner): Promise<
   } catch (error) {
     throw refusal(`it has a damaged certificate (${errorText(error)})`);
   }
-  // Reject a certificate that is not a CA here, because devices would not notice the mistake. A device tests the new
+  // Reject any certificate that is not a CA, because devices would not notice the mistake. A device tests the new
   // settings by connecting to the server. But the server still presents its old certificate, which the device already
   // trusts, so the test would pass.
   const other = certificates.find(({ ca }) => !ca);

@@ -63,8 +63,8 @@ function quietListing(runner: CommandRunner): ListResources {
   };
 }
 
-// Finds what may come next on a command line. The candidates come from the commands' definitions, so a new command
-// needs no completion code.
+// The code below finds what may come next on a command line. The candidates come from the commands' definitions, so a
+// new command needs no completion code.
 
 /** The output that tells the shell to complete a file name by itself. */
 const FILES = ":files";
@@ -181,7 +181,7 @@ async function operandValues(at: Position, typed: string, list: ListResources): 
     return command.createHelp().visibleCommands(command).map((child) => `${child.name()}\t${child.description()}`);
   }
   const argument = declared[operands.length] ?? declared.find(({ variadic }) => variadic);
-  // The argument of `run` and `enroll` names something that does not exist yet.
+  // Offer no completions for `run` and `enroll`, because their argument names something that does not exist yet.
   if (argument === undefined || ["run", "enroll"].includes(command.name())) return [];
   if (argument.argChoices) return argument.argChoices;
   if (/^(?:files?|folder)$/.test(argument.name())) return FILES;

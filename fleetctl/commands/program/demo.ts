@@ -38,7 +38,7 @@ export function addDemo(root: Command, runner: CommandRunner): void {
 /** Runs the demo program. Waits for its end even after an interrupt, because the demo has processes to stop. */
 async function runDemo(flags: readonly string[], signal: AbortSignal): Promise<ExitCode> {
   const args = [...DENO_ARGUMENTS, findDemo(), ...flags];
-  // The demo is detached, or it would get Ctrl-C twice: from the terminal and from this process.
+  // Detach the demo process. Otherwise it would get Ctrl-C twice: from the terminal and from this process.
   const demo = new Deno.Command(Deno.execPath(), { args, detached: true }).spawn();
   using _ = onAbort(signal, () => demo.kill(signal.reason instanceof StopRequest ? signal.reason.signal : "SIGTERM"));
   const { code } = await demo.status;

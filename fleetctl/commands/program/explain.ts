@@ -41,7 +41,7 @@ export function addExplain(root: Command, runner: CommandRunner): void {
 }
 
 function findField(command: Command, text: string): ExplainOptions {
-  // Indexes are ignored, so that a path can be pasted from an error message.
+  // Ignore list indexes such as `[0]`, so that a field's path can be pasted from an error message.
   const [word = "", ...path] = withoutApiGroup(text).replaceAll(/\[\d*\]|\.$/g, "").split(".");
   if (word.includes("/")) command.error("explain takes KIND or KIND.FIELD; for KIND/NAME, use 'fleetctl describe'");
   const kind = kindOf(command, word);

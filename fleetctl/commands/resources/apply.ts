@@ -195,9 +195,9 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   // Unreadable deployments get placeholders, because devices still run their containers and a change may remove those.
   const standIns = [...unreadable.values()].filter(isDeployment).flatMap(placeholderForUnreadable);
   const before = [...readable, ...standIns];
-  // A manifest can replace a stored resource that cannot be decoded. It then inherits what it omits, such as the labels
-  // or `paused`. Merge those fields in here, because the prediction cannot see the stored resource: it sees a
-  // placeholder from `standIns`, or treats the resource as new.
+  // A manifest that replaces an undecodable resource inherits the fields that it omits, such as the labels or `paused`.
+  // Merge those fields in here, because the prediction cannot see the stored resource. It sees only a placeholder from
+  // `standIns`, or treats the resource as new.
   const mended = inputs.map((input) => {
     const stored = unreadable.get(qualifiedName(input.kind, input.name));
     return stored && planApply(input, stored);

@@ -102,7 +102,10 @@ export async function deleteCommand(
   return exitCode;
 }
 
-/** Warns of each schedule that stops if these tasks are deleted, because a canary has changed but not yet passed. */
+/**
+ * Warns if deleting one of these tasks would stop its schedule. That happens if a canary has begun to change packages
+ * and has not passed yet.
+ */
 async function warnOfScheduleStops(names: readonly string[], { fleet: { store }, terminal }: CommandContext) {
   // A failed read must not prevent the deletion, which is also how a user removes an unreadable task.
   for (const schedule of await store.list("TaskSchedule").catch(() => [])) {

@@ -29,7 +29,7 @@ export interface DeviceFilters {
   readonly agentVersion?: string;
   readonly image?: string;
   readonly package?: PackageQuery;
-  /** The minimum time since the last system upgrade, in ms. */
+  /** Selects devices that have had no system upgrade for this long, in ms. */
   readonly unpatchedFor?: number;
 }
 
@@ -91,7 +91,7 @@ function parseSpanMs(text: string): number {
   return seconds * 1_000;
 }
 
-/** The flag of the first filter that is set. */
+/** Returns the flag of the first device filter that the user has given, such as `--search`. */
 export function firstDeviceFilter(filters: DeviceFilters): string | undefined {
   const name = FILTERS.find((name) => filters[name] !== undefined);
   return name && `--${toKebabCase(name)}`;
@@ -107,7 +107,7 @@ export function deviceMatcher({ agentVersion, group, search }: DeviceFilters): (
 
 interface FilteredDevices {
   readonly devices: Device[];
-  /** The versions that `--package` has matched. */
+  /** The installed versions of the system package that the `--package` filter has matched. */
   readonly packageVersions?: PackageVersions;
 }
 

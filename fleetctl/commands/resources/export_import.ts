@@ -275,7 +275,7 @@ function predictImport(items: readonly MovedResource[], stored: FleetState, nowM
   return items.map(({ kind, spec, status, ...given }) => {
     const old = existing.get(qualifiedName(kind, given.name));
     const metadata = { ...(old?.metadata ?? created), ...given, generation: 1 };
-    // The compiler cannot see that kind and spec belong together.
+    // The cast is needed because the compiler cannot tell that `spec` matches `kind`.
     return { apiVersion: API_VERSION, kind, metadata, spec, status: status ?? old?.status } as FleetState[number];
   });
 }

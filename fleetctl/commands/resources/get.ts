@@ -120,7 +120,7 @@ async function getAndWatch(options: GetQuery, context: CommandContext, signal: A
   return await watchCommand({ ...options, asGet: true, isWanted: deviceMatcher(options) }, context, signal);
 }
 
-/** What the store has for a query. */
+/** The result of looking up a `fleetctl get` query in the store. */
 interface Listing {
   /** The readable resources that match the selector and the filters. */
   readonly readable: ResourceOf[ResourceKind][];

@@ -147,7 +147,10 @@ class Waiter {
   readonly #options: WaitOptions;
   readonly #context: CommandContext;
   readonly #names: ReadonlySet<string>;
-  /** The resources that are not done, by name. `text` says why. `resource` is absent if none has been found. */
+  /**
+   * The resources that have not met the goals yet, by name. `text` says why. `resource` is absent if the resource has
+   * not been found.
+   */
   readonly #open: Map<string, { readonly resource?: Resource | undefined; text?: string }>;
   #hasListed = false;
   #hasPicked = false;
@@ -294,7 +297,7 @@ type Goal =
   };
 
 interface Verdict {
-  /** `blocked`: the goal will not be met unless somebody acts. */
+  /** Whether the goal of `fleetctl wait` is met. `blocked` means that it will not be met unless somebody acts. */
   readonly state: "met" | "waiting" | "blocked";
   readonly text: string;
 }

@@ -81,9 +81,9 @@ function collectPair(text: string, previous?: ReadonlyMap<string, string>): Map<
 }
 
 /**
- * Converts Compose files, and prints the findings and the manifest.
+ * Converts Compose files. Prints any notes, warnings and errors, and then the manifest if there is no error.
  *
- * @throws {FleetError} `E_MANIFEST`, after printing the findings
+ * @throws {FleetError} `E_MANIFEST`, after printing the errors
  */
 async function fromComposeCommand(options: ConvertOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
   const { findings, manifest } = await convertCompose(options);

@@ -43,8 +43,8 @@ import { reportNotFound } from "../listing.ts";
 import { addUndo } from "./undo.ts";
 
 /**
- * The spec field that each command sets. Writing only that field preserves any fields that a newer version of Harmony
- * Fleet has added.
+ * The spec field that `pause`, `resume` and `retry` each set. Writing only that field preserves any fields that a newer
+ * version of Harmony Fleet has added.
  */
 const CHANGES = {
   pause: { verb: "Pause", fields: () => ({ paused: true }) },

@@ -157,8 +157,8 @@ interface Choice {
 }
 
 /**
- * Returns a deployment's earlier groups and labels, if an edit of them has not taken full effect yet. Either the
- * operator is delaying the removal of containers from deselected devices, or it has not accepted the new selector.
+ * Returns a deployment's earlier groups and selector, if an edit of them has not taken full effect yet. That is the
+ * case while the operator delays the removal of containers from deselected devices, or has not accepted the selector.
  */
 async function placementToRestore(resource: StagedResource, context: CommandContext) {
   if (resource.kind !== "FleetDeployment") return undefined;
@@ -227,7 +227,8 @@ async function choose(
   const { stable } = await readRollbackTargets(resource, fleet);
   const newest = stable.find(({ generation }) => generation <= placement.generation);
   if (newest !== undefined) return { ...await withContent(newest, resource, fleet), isGood: true };
-  // None of the versions before the edit became stable, so use the last of them that was rolled out.
+  // No version from before the edit of the targets became stable. Use the last one that was rolled out before that
+  // edit.
   const { uid } = resourceIdentity(resource.metadata);
   const { found } = await fleet.deploymentRollouts(resource.metadata.name);
   const given = found.find((one) => one.uid === uid && one.generation <= placement.generation);
@@ -341,7 +342,7 @@ function* contentWarnings(resource: StagedResource, record: Choice, restored?: A
   }
 }
 
-/** Warns if an undo restores only the targets, although the workload has been edited too. */
+/** Warns if an undo restores only a deployment's targets, although its containers have been edited too. */
 function* keptWorkloadWarnings(resource: StagedResource): Iterable<string> {
   if (resource.kind === "FleetDeployment" && hasNewerWorkload(resource)) {
     yield "no earlier workload is on record, so the devices get the current workload; apply the earlier manifest to avoid that";
