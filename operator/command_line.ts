@@ -8,7 +8,7 @@ import { BUILD_VERSION } from "../contracts/core/build_info.ts";
 import type { FleetError } from "../contracts/core/errors.ts";
 import { usageError } from "../lib/program.ts";
 
-/** Used without `--config`. */
+/** The operator's configuration file, unless `--config` names another. */
 export const DEFAULT_CONFIG_PATH = "/etc/harmony-fleet/operator.json";
 export const CALLOUT_CONFIG_PATH = "/etc/harmony-fleet/callout.json";
 const DASHBOARD_CONFIG_PATH = "/etc/harmony-fleet/dashboard.json";

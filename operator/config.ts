@@ -80,7 +80,7 @@ export const DEFAULT_BOUNDS = {
 
 const bounds = boundsDecoder(DEFAULT_BOUNDS);
 
-/** Timings, which tests and demos may lower but nobody may raise. */
+/** The operator's timings. Tests and demos may lower them, but nobody may raise them. */
 export type OperatorBounds = Required<Decoded<typeof bounds>>;
 
 /** Where groups may come from: `Device.spec.groups`, or the bucket `device-groups`. */

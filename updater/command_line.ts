@@ -82,7 +82,11 @@ function usage(problem: unknown): FleetError {
   return usageError("fleet-updater", problem);
 }
 
-/** @throws {FleetError} `E_USAGE` */
+/**
+ * Parses the arguments after the program name.
+ *
+ * @throws {FleetError} `E_USAGE`
+ */
 export function parseCommandLine(args: readonly string[]): CommandLine {
   let parsed;
   try {

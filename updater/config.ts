@@ -49,7 +49,7 @@ const accountName = text({
   pattern: /^[a-z_][a-z0-9_-]*$/,
 });
 
-/** The compiled limits, which `bounds` may lower. */
+/** The built-in timeouts and delays. The `bounds` setting in `updater.json` can lower them. */
 export const DEFAULT_BOUNDS = {
   connectTimeoutMs: HTTPS_CONNECT_TIMEOUT_MS,
   requestTimeoutMs: HTTPS_REQUEST_TIMEOUT_MS,

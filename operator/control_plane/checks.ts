@@ -61,10 +61,16 @@ const SCAN_SLICE_MS = 2;
  */
 const DEVICES_PER_SKIPPED_SCAN = 10_000;
 
-/** Refused statuses are retried, so the problem is over once none has been refused for this long, in ms. */
+/**
+ * The alarm about status writes that Kubernetes refuses ends after this long without a refusal, in ms. Refused writes
+ * are retried sooner than this, so the problem is over by then.
+ */
 const REFUSALS_OVER_AFTER_MS = 2 * RECONCILE_RETRY_MAX_MS;
 
-/** Remembers that Kubernetes refuses statuses. `fleetctl status` would otherwise trust the outdated ones. */
+/**
+ * Provides an alarm while Kubernetes refuses the operator's status writes. Without it, `fleetctl status` would trust
+ * the outdated statuses.
+ */
 export class RefusedStatuses {
   readonly #clock: Clock;
   #last: { readonly alarm: AlarmOf["statuses"]; readonly atMs: number } | undefined;

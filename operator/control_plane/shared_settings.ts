@@ -41,7 +41,7 @@ export const sharedSettings = object({
 export type SharedSettings = Decoded<typeof sharedSettings>;
 
 export interface RecordedSettings {
-  /** The settings in force, or undefined if there is no readable record. */
+  /** The settings that all operator processes must share, as stored in NATS. Undefined if missing or unreadable. */
   readonly settings: SharedSettings | undefined;
   readonly revision: number | undefined;
 }
@@ -86,7 +86,7 @@ export class SettingsClaim {
     };
   }
 
-  /** One phrase for each setting that differs from the recorded one. */
+  /** Describes each setting in which this operator differs from the fleet's stored settings, one phrase per setting. */
   differences({ settings = this.own }: RecordedSettings): string[] {
     const names = Object.keys(this.own) as (keyof SharedSettings)[];
     return names.filter((name) => settings[name] !== this.own[name])
@@ -138,8 +138,8 @@ export class SettingsClaim {
   }
 
   /**
-   * Checks whether an active operator has answered this process's previous call, and then calls again. A standby
-   * operator does this to find out whether any operator is active.
+   * Asks through NATS whether any operator is active, after checking whether the previous question was answered. A
+   * standby operator calls this.
    */
   async call(bus: Buckets, recorded: RecordedSettings): Promise<void> {
     const unanswered = this.#unanswered;

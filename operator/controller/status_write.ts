@@ -68,7 +68,7 @@ export class WriteThrottle {
     return this.#writtenAtMs.size;
   }
 
-  /** How long an object must wait, in ms; 0 when it may be written now. */
+  /** How long to wait before writing the object with this key again, in ms. 0 if it may be written now. */
   waitMs(key: string): number {
     const writtenAtMs = this.#writtenAtMs.get(key);
     if (writtenAtMs === undefined) return 0;

@@ -175,7 +175,7 @@ export class Staging {
     return version.isCurrent(resource) && (values.of(resource) === undefined || values.isCurrent(resource));
   }
 
-  /** Deletes what is kept about a deployment that is gone. */
+  /** Deletes the rollout records and cached state of a deployment that no longer exists. */
   async remove(name: string): Promise<void> {
     this.#loaded.delete(name);
     this.#withValuesRolloutHold.delete(name);

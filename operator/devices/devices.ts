@@ -47,7 +47,7 @@ import type { Joins } from "./joins.ts";
 import { deliverMetering } from "./metering.ts";
 import { type DocumentHandlers, StepMarker } from "./step_marker.ts";
 
-/** The operator's context, and the controllers that depend on devices. */
+/** The dependencies of the device controller: the operator's context, and the controllers that depend on devices. */
 export interface DevicesContext extends OperatorContext {
   readonly bounds: LivenessBounds;
   readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "onDevice" | "rollouts">;

@@ -35,7 +35,7 @@ import { PACING, RECONCILE_CONCURRENCY, WorkQueue } from "../runtime/work_queue.
 
 interface JoinsOptions {
   readonly bucket: () => Promise<KvBucket>;
-  /** Where Devices are created. Without a store, nothing is written. */
+  /** The store in which to create Device resources. If it is undefined, nothing is written. */
   readonly store: ResourceStore | undefined;
   readonly clock: Clock;
   readonly log: Logger;
@@ -62,7 +62,7 @@ export class Joins {
    * itself.
    */
   #revision = 0;
-  /** Called when a revocation ends. */
+  /** Called when a device's access is no longer revoked. */
   onUnrevoked: (id: string) => void = () => {};
   /** Called when a device's join details (which token it used, and when) might have changed. */
   onJoin: (id: string) => void = () => {};

@@ -13,7 +13,7 @@ import type { Handlers } from "../../lib/informer.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { documentBytes } from "../runtime/documents.ts";
 
-/** The handlers of a bucket with one document per device. */
+/** The callbacks for watching a NATS bucket that has one document per device. */
 export interface DocumentHandlers extends Required<Pick<Handlers<BusEntry>, "onDelete" | "onPut">> {
   readonly cachedKeys: () => Set<string>;
 }

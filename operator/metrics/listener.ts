@@ -40,7 +40,11 @@ export interface Monitored {
   scrape(): string;
 }
 
-/** Listens until the result is disposed. @throws {FleetError} `E_LISTEN` */
+/**
+ * Serves the health probes and metrics over HTTP until the result is disposed.
+ *
+ * @throws {FleetError} `E_LISTEN`
+ */
 export function listen(
   { host = LISTEN_HOST_DEFAULT, port }: ListenerSettings,
   monitored: Monitored,

@@ -20,7 +20,7 @@ export interface ReleaseStatusFacts {
   /** How many targets count as `ineligible` because their updater has not answered yet. */
   readonly awaitingUpdater?: number;
   readonly updaters?: UpdaterCounts;
-  /** Devices for which the release is tied with another of the same priority. */
+  /** The number of devices for which this release ties with another release of the same priority. */
   readonly ties: number;
   readonly lastError?: string | undefined;
   readonly rollout?: RolloutStatus;

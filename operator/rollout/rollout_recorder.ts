@@ -76,7 +76,10 @@ export class RolloutHistory {
   readonly #outcomes = new Map<string, RolloutOutcome>();
   /** The names of resources whose rollout progress has changed since it was last captured for the history. */
   readonly #stale = new Set<string>();
-  /** The snapshots that wait to be written: by the resource's name, then by UID and generation, oldest first. */
+  /**
+   * The snapshots of rollout progress that have yet to be written to the history. They are keyed by resource name, then
+   * by UID and generation, oldest first.
+   */
   readonly #unwritten = new Map<string, Map<string, RolloutSnapshot>>();
 
   constructor(context: OperatorContext, source: HistorySource) {

@@ -300,9 +300,9 @@ export class Rollouts<R extends StagedResource> {
     const { targets, unreadable } = await this.#rereadTargets(resource, facts.targets, ids);
     const differs = (id: string, ...members: (keyof Target)[]) =>
       members.some((member) => targets.get(id)?.[member] !== facts.targets.get(id)?.[member]);
-    // A hold that rests on many devices' reports names one of those devices as its witness. If the cache disagrees with
-    // a fresh read of a witness, the cache is stale, so make no decision now. Reports from before the witness's need no
-    // check, because every process receives reports in the same order.
+    // A rollout that is held (stopped) because of many devices' reports names one of those devices, the witness. If a
+    // fresh read of a witness differs from the cache, the cache is stale, so make no decision now. Reports older than
+    // the witness's need no check, because every process receives reports in the same order.
     const isAnalyzed = [before, guess].some(({ hold }) => holdRule(hold)?.source === "analysis");
     if (isAnalyzed && witnesses.some((id) => differs(id, "stage", "fault", "isOnline"))) return undefined;
     for (const id of freedSlots.filter((id) => differs(id, "reportRevision"))) {

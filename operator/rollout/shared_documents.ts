@@ -93,7 +93,7 @@ export class SharedDocuments<T> {
     return this.#isAt(name, entry?.revision ?? null);
   }
 
-  /** Reads the document if it may have changed. */
+  /** Returns a resource's document from the cache, or from NATS if it may have changed. */
   async load(name: string): Promise<Stored<T>> {
     const known = this.#stored.get(name);
     if (!this.#outdated.delete(name) && known !== undefined) return known;
@@ -121,7 +121,7 @@ export class SharedDocuments<T> {
     // Do not write if the spec has changed in the store, or this could overwrite the document for the newer spec.
     if (!isSameSpec(resource, await store.get(resource.kind, name))) return false;
     const revision = this.#stored.get(name)?.revision ?? null;
-    // Whatever the outcome, the next load reads the document again.
+    // Make the next `load` read the document from NATS, whether or not this write succeeds.
     this.#outdated.add(name);
     const bucket = await this.#context.bucket(BUCKET);
     const result = await this.#room.writeEssential(() =>

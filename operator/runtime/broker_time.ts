@@ -69,7 +69,7 @@ interface Measurement {
   readonly errorMs: number;
 }
 
-/** The broker's time as last measured, advanced by the monotonic clock. */
+/** Estimates the NATS server's time: its last measured time, plus the time since then on the monotonic clock. */
 export class BrokerTime implements WatchedTime {
   readonly #bus: Pick<Bus, "clockSkewMs">;
   readonly #clock: Clock;
@@ -121,7 +121,7 @@ export class BrokerTime implements WatchedTime {
     this.#listeners.push(listener);
   }
 
-  /** Keeps measuring, except during an outage, until the signal aborts. */
+  /** Measures the NATS server's clock periodically until the signal aborts. Skips measuring during an outage. */
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       if (this.#watchedSinceMs !== null) await this.measure();

@@ -76,7 +76,7 @@ class KeyQueue extends Set<string> {
   }
 }
 
-/** Keys that wait for a handler. */
+/** A queue that calls a handler for each added key. A key that is added again while it waits is handled only once. */
 export class WorkQueue {
   readonly #options: WorkQueueOptions;
   readonly #clock: Clock;
@@ -197,7 +197,7 @@ export class WorkQueue {
     }
   }
 
-  /** Waits until something may have changed. */
+  /** Waits until the queue may have work to start, for example because a key was added or a delay has ended. */
   async #waitForWork(): Promise<void> {
     const dueMs = this.#delayed.nextDueMs ?? Infinity;
     if (dueMs < (this.#alarm?.dueMs ?? Infinity)) void this.#wakeAt(dueMs);
@@ -223,7 +223,10 @@ interface Entry<K> {
 /** The heap is rebuilt when its stale entries outnumber its live ones by more than this. */
 const SLACK = 1_024;
 
-/** Keys by due time, each at most once. A binary heap keeps every call logarithmic. */
+/**
+ * A queue of keys, ordered by when they are due. It holds each key at most once. A binary heap keeps every call
+ * logarithmic.
+ */
 export class DelayQueue<K> {
   /** When each key is due. A heap entry that disagrees with this map is stale. */
   readonly #due = new Map<K, number>();

@@ -96,7 +96,7 @@ export class Secrets {
       const found = entry && readRecord(entry).value?.versions.find((one) => one.version === version);
       if (!found) continue;
       const bucket = await this.#context.bucket(BUCKETS.deviceSecrets);
-      // A version always has the same value, so a conflict means that the value is already stored.
+      // Ignore a write conflict. Each version of a secret has a fixed value, so the right value is already stored.
       await bucket.create(deviceSecretKey(id, version), documentBytes({ schema: SECRET_SCHEMA, ...found.value }));
       this.#noteDelivery(id, version, true);
     }

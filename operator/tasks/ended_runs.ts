@@ -41,7 +41,7 @@ export class EndedRuns {
   readonly #context: TaskContext;
   readonly #history: RunHistory;
   readonly #draining = new Map<string, DrainingRun>();
-  /** Records of deleted runs, until they are cleaned up. */
+  /** The history records of deleted task runs, kept until those runs are cleaned up. */
   readonly #gone = new Map<string, TaskHistoryRecord | null>();
   /** The IDs of task runs whose plan is still stored in NATS, although no matching TaskRun resource is known. */
   readonly #planned = new Set<string>();

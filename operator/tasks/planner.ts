@@ -41,7 +41,7 @@ type PlanOutcome =
   | { readonly kind: "failed"; readonly reason: TaskRunReason; readonly error: string; readonly incapable: number }
   /** The run seems to be an old one that was restored from a backup. It must not start again. */
   | { readonly kind: "copy"; readonly error: string }
-  /** These devices match, but their updaters have not reported their capabilities yet. */
+  /** These devices match the run's selector, but their updaters have not reported their capabilities yet. */
   | { readonly kind: "waiting"; readonly devices: readonly string[] }
   | { readonly kind: "later"; readonly afterMs: RequeueMs };
 

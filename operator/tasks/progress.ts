@@ -193,7 +193,7 @@ export class RunProgress {
     if (isFirst) this.#cursor[wave] = ids.length;
   }
 
-  /** Canaries that the other devices still wait for, in order. */
+  /** The canaries that have not succeeded yet, in the planned order. The run's other devices wait for them. */
   get missingCanaries(): string[] {
     return this.#plan.canaries.filter((_, index) =>
       this.#states[index] !== SUCCEEDED && this.#states[index] !== PARTIAL

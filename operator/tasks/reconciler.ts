@@ -51,7 +51,7 @@ interface ActiveRun extends ReleasedRun {
   readonly checks: CanaryChecks;
   /** Devices that have finished the task. Their intents (task requests) may still need to be deleted from NATS. */
   readonly finished: Set<string>;
-  /** Devices that were retired or put on hold. Their unanswered intents must be withdrawn. */
+  /** Devices that were retired or put on hold. Their unanswered task requests (intents) must be withdrawn. */
   readonly barred: Set<string>;
 }
 
@@ -89,7 +89,10 @@ export class RunReconciler {
     return LOST_RACE_PAUSE_MS;
   }
 
-  /** Enqueues the active runs that target a changed device, whose hold may have begun or ended. */
+  /**
+   * Queues the active runs that target this device. Call it when the device changes, because it might have been put on
+   * hold or taken off hold.
+   */
   onDevice(deviceId: string): void {
     for (const [runId, { barred, progress }] of this.#active) {
       if (progress.stateOf(deviceId) === undefined) continue;
@@ -250,7 +253,7 @@ export class RunReconciler {
     }
   }
 
-  /** The status with which a run fails. */
+  /** Builds the status of a run that has failed. */
   #failureStatus(run: TaskRun, { checks, expiresAtMs, progress }: ActiveRun, reason: TaskRunReason): StatusChange {
     const nowMs = this.#context.time.nowMs();
     // The status field `unprovenCanary` names a canary that the task might have broken. Before the run's deadline, skip
@@ -346,7 +349,8 @@ export class RunReconciler {
    * may be the very cause of the delay.
    */
   async #reportPlanning(run: TaskRun, why: Omit<StatusChange, "phase">): Promise<void> {
-    // A running run gets here when a restarted operator fails to read its plan. It must not go back to `Planning`.
+    // A run in the phase `Running` must not go back to `Planning`. It gets here when a restarted operator fails to read
+    // the run's plan.
     if (run.status?.phase === "Running" || this.#writer.throttle.waitMs(run.metadata.uid) > 0) return;
     this.#writer.throttle.mark(run.metadata.uid);
     await this.#writeNow(run, { phase: "Planning", ...why }).catch(() => null);

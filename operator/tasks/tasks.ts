@@ -63,7 +63,7 @@ export class Tasks {
     return this.#context.runs.byId;
   }
 
-  /** How many devices of an active run are overdue from their reboot. */
+  /** Counts the devices of an active run that began to reboot and should have reported back by now. */
   countOverdueReboots(runId: string, nowMs: number): number {
     return this.#reconciler.progressOf(runId)?.rebootingBefore(nowMs - REBOOT_OVERDUE_MS) ?? 0;
   }

@@ -11,7 +11,10 @@ import type { FileSystem, LinkedFileSystem } from "../../lib/durable/file_system
 import { joinPath, splitPath } from "../../lib/durable/path.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";
 
-/** Managed binaries that a repair report lists: more than a person reads, less than a socket message holds. */
+/**
+ * Maximum number of agent binaries that a repair report lists. That is more than a person would read, and still fits in
+ * a socket message.
+ */
 export const BINARIES_SHOWN_MAX = 200;
 
 export type SelectedBinary =
@@ -77,7 +80,7 @@ export async function installedAgents(fs: FileSystem, paths: ManagedPaths): Prom
   return found;
 }
 
-/** The first {@link BINARIES_SHOWN_MAX} managed binaries, and how many more there are. */
+/** Lists the first {@link BINARIES_SHOWN_MAX} installed agent binaries, and counts the rest. */
 export async function installedBinaries(
   fs: FileSystem,
   paths: ManagedPaths,

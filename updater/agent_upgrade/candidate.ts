@@ -1,10 +1,11 @@
 /**
- * Downloads a candidate to its managed path, or verifies the binary that is already there.
+ * Downloads the new agent binary (the candidate) to the binaries directory, or verifies the copy that is already there.
  *
  * It first tries a delta download (`delta.ts`), and otherwise downloads the whole file.
  *
- * A broken download leaves at most one partial file, which the next attempt for the same SHA-256 resumes. It sits next
- * to the binaries, so keeping it takes one rename. It is never synced or trusted: the digest of the whole decides.
+ * A broken download leaves at most one partial file, which the next attempt for the same SHA-256 resumes. That file is
+ * next to the binaries, so keeping it takes one rename. It is never synced or trusted: only the finished file's digest
+ * shows whether the download is good.
  *
  * @module
  */
@@ -46,7 +47,7 @@ interface CandidateContext {
 }
 
 interface PrepareOptions extends Pick<FetchRequest, "onReceived"> {
-  /** The running agent, which is searched for blocks first. */
+  /** The path of the running agent's binary. A delta download searches it first for blocks to reuse. */
   readonly runningPath?: string | undefined;
   /** Receives the reason why a delta download was given up. */
   readonly onFallback?: (why: string) => void;
@@ -58,8 +59,8 @@ export interface PreparedCandidate {
 }
 
 /**
- * Durably installs an attempt's candidate. A damaged or different file is replaced by rename; admission has made sure
- * that it is not in use.
+ * Installs the new agent binary at `targetPath`, and syncs it to disk. A damaged or different file at that path is
+ * replaced by a rename. The updater checked that the file is not in use before it accepted the attempt.
  *
  * @throws {FleetError} `E_DISK_SPACE`, `E_DIGEST_MISMATCH`, `E_FSYNC` (fatal), or a fetch or file system error
  */
@@ -179,7 +180,10 @@ function isRefusal({ code, failureClass }: FleetError): boolean {
   return failureClass === "policy" && code !== "E_FETCH_URL";
 }
 
-/** Deletes the partial file if that is what it takes to make room. */
+/**
+ * Throws `E_DISK_SPACE` unless the directory has room for the download plus a reserve. If space is short, it first
+ * deletes any partial download.
+ */
 async function requireSpace(fs: FileSystem, directory: string, maxBytes: number): Promise<void> {
   const needed = maxBytes + INSTALL_RESERVE_BYTES;
   if (await fs.freeBytes(directory) >= needed) return;
@@ -198,7 +202,10 @@ interface Destination {
   readonly partial: string;
 }
 
-/** Counts, hashes and writes each chunk in one pass. On failure the caller removes the temporary file. */
+/**
+ * Downloads the binary into the temporary file, resuming from the partial download if there is one. Each chunk is
+ * counted, hashed and written in one pass. On failure, the caller removes the temporary file.
+ */
 async function transfer(
   { fs, fetcher }: CandidateContext,
   request: FetchRequest,
@@ -268,7 +275,10 @@ function isWorthKeeping(error: unknown): boolean {
     error.code !== "E_FETCH_RANGE";
 }
 
-/** Best effort: without the partial file, the next attempt starts from the beginning. */
+/**
+ * Saves an unfinished download for the next attempt to resume. If that fails, the next attempt starts from the
+ * beginning.
+ */
 async function keepPartial(fs: FileSystem, temp: string, path: string): Promise<void> {
   try {
     await fs.rename(temp, path);

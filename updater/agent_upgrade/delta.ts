@@ -22,9 +22,9 @@ import type { IndexedArtifact } from "../../lib/fetch/fetcher.ts";
 import { DELTA_CHUNK_BYTES } from "../../lib/fetch/transfer.ts";
 import { byVersion } from "./binaries.ts";
 
-/** Installed binaries that are searched for blocks: each takes seconds to read from an SD card. */
+/** Maximum number of installed binaries to search for reusable blocks. Each takes seconds to read from an SD card. */
 const DELTA_SEEDS_MAX = 3;
-/** Ranges that one delta download requests: each costs a round trip. */
+/** Maximum number of byte ranges that one delta download requests. Each costs a round trip. */
 export const DELTA_RANGES_MAX = 32;
 /**
  * Maximum share of an artifact to download by range requests, in percent. If the block index is wrong, those bytes are
@@ -40,7 +40,10 @@ interface Segment {
   readonly seed: string | null;
 }
 
-/** The binaries worth searching: the running one, then the highest versions. Scripts are too small to count. */
+/**
+ * Lists the installed binaries to search for reusable blocks: the running one, then the highest versions. Agents that
+ * are scripts are too small to be worth searching.
+ */
 export async function findSeeds(fs: FileSystem, directory: string, runningPath?: string): Promise<string[]> {
   const installed = (await fs.list(directory)).filter((name) => name.startsWith("fleet-agent-v"))
     .sort(byVersion).reverse().map((name) => joinPath(directory, name));
@@ -72,7 +75,7 @@ export async function locateBlocks(
         if (checksum === index.checksums[block]) sources[block] ??= path;
       });
     } catch (error) {
-      // Another seed may be readable.
+      // Skip a file that cannot be read, because the next one might be readable.
       if (!isFleetError(error)) throw error;
     }
     const missingBytes = sources.filter((source) => source === null).length * DELTA_BLOCK_BYTES;
@@ -86,9 +89,10 @@ function isWorthwhile(downloadBytes: number, sizeBytes: number): boolean {
 }
 
 /**
- * Joins blocks into segments. Each download costs a round trip, so the closest ones are merged until few enough remain.
+ * Joins consecutive blocks with the same source into segments. Each range to download costs a round trip, so the
+ * closest ranges are merged until at most {@link DELTA_RANGES_MAX} remain.
  *
- * @throws {FleetError} `E_FETCH_RANGE` if that would save too little
+ * @throws {FleetError} `E_FETCH_RANGE` if a delta download would save too little
  */
 export function planSegments(sources: readonly (string | null)[], sizeBytes: number): Segment[] {
   const missing = sources.flatMap((source, block) => source === null ? [block] : []);
@@ -136,7 +140,7 @@ export async function* assemble(
   }
 }
 
-/** Reads ascending ranges of a file in one pass. */
+/** Reads byte ranges from a file in one pass. The ranges must be requested in ascending order. */
 class SeedReader {
   readonly #chunks: AsyncIterator<Uint8Array> | undefined;
   #chunk: Uint8Array = new Uint8Array(0);

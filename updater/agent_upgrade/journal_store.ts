@@ -35,7 +35,10 @@ function formatOf(paths: ManagedPaths): RecordFormat<UpdaterRecord> {
 
 export type JournalStore = RecordStore<UpdaterRecord>;
 
-/** The journal's {@link RecordStore}. `open` and `read` throw `E_JOURNAL_CORRUPT`. */
+/**
+ * Reads and writes the journal, the updater's record of agent upgrades, through a {@link RecordStore}. `open` and
+ * `read` throw `E_JOURNAL_CORRUPT` if the file is corrupt.
+ */
 export const JournalStore = {
   open: (fs: FileSystem, paths: ManagedPaths) => RecordStore.open(fs, formatOf(paths)),
   read: (fs: FileSystem, paths: ManagedPaths) => RecordStore.read(fs, formatOf(paths)),

@@ -1,8 +1,8 @@
 /**
- * The durable machine for agent upgrades: it writes the journal and runs the effects of the transition table.
+ * The state machine for agent upgrades. It writes each step to the journal on disk, and then carries the step out.
  *
- * There is one exception to "persist, then act": a rollback proceeds even if the journal cannot be written. The device
- * has no agent until the rollback ends, and recovery would also roll back from the record left on disk.
+ * There is one exception: a rollback proceeds even if the journal cannot be written. The device has no agent until the
+ * rollback ends, and recovery would also roll back from the record left on disk.
  *
  * @module
  */
@@ -91,7 +91,10 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
     return this.resume(recover(this.record, this.#context.clock.nowMs()), ({ kind }) => kind === "RestorePrevious");
   }
 
-  /** Abandons what is in progress and switches to another binary. Returns false if the state does not allow that. */
+  /**
+   * Abandons any work in progress and switches to another agent binary. Returns false if the current state does not
+   * allow a repair.
+   */
   repair(
     event: Extract<AgentEvent, { kind: "RepairRequested" | "AgentAbandoned" | "AgentDamaged" }>,
   ): Promise<boolean> {

@@ -36,26 +36,26 @@ export interface Prober {
  * the file open for writing.
  */
 export const EXEC_BUSY_RETRY_MS = 1_000;
-/** Interval between those retries, in ms. */
+/** Interval between tries to execute a new agent binary that fails with ETXTBSY (text file busy), in ms. */
 export const EXEC_BUSY_PAUSE_MS = 25;
 
 export interface SelfTestProberOptions extends AgentSurroundings {
-  /** The real configuration, which the self-test parses. */
+  /** The path of the agent's real configuration file, which the self-test parses. */
   readonly configPath: string;
-  /** Lowers {@link PROBE_TIMEOUT_MS}. */
+  /** The self-test's timeout, in ms. It can only be lower than the default, {@link PROBE_TIMEOUT_MS}. */
   readonly timeoutMs?: number | undefined;
   /** Defaults to this machine's architecture. */
   readonly arch?: Architecture;
   readonly clock?: Clock;
-  /** Defaults to a child process. */
+  /** Runs the self-test. By default, the self-test runs as a child process. */
   readonly runner?: CandidateRunner | undefined;
 }
 
-/** ETXTBSY, as reported by the runtime and by setpriv. */
+/** These match ETXTBSY (text file busy) in the error messages of Deno and of setpriv. */
 const SPAWN_BUSY_REGEXP = /os error 26\b/;
 const EXEC_BUSY_REGEXP = /^setpriv: .*: Text file busy\s*$/;
 const SETPRIV_CANNOT_EXECUTE = 126;
-/** EAGAIN, ENOMEM, ENFILE and EMFILE. */
+/** Matches the errors for a lack of processes, memory or file descriptors: EAGAIN, ENOMEM, ENFILE and EMFILE. */
 const SPAWN_EXHAUSTED_REGEXP = /os error (?:11|12|23|24)\b/;
 
 /** A prober that runs `<candidate> --self-test --config <path>`. */
@@ -138,7 +138,7 @@ interface ProbeTarget {
   readonly arch: Architecture;
 }
 
-/** Judges a self-test that ran. Pure. */
+/** Decides whether a self-test passed and, if not, what is at fault. Pure. */
 export function judgeProbe(run: RunOutcome, target: ProbeTarget): ProbeOutcome {
   switch (run.end) {
     case "canceled":
@@ -153,7 +153,8 @@ export function judgeProbe(run: RunOutcome, target: ProbeTarget): ProbeOutcome {
         `the self-test printed more than ${PROBE_OUTPUT_MAX_BYTES} bytes`,
       );
     case "signal":
-      // Almost always the OOM killer: the candidate needs memory alongside the running agent.
+      // SIGKILL almost always comes from the OOM killer, because the self-test needs memory on top of the running
+      // agent's.
       if (run.signal === "SIGKILL") {
         return failedProbe(
           run,
@@ -198,7 +199,7 @@ function judgeReport(run: RunOutcome, report: SelfTestReport, target: ProbeTarge
     return failedProbe(run, "version", "ArchMismatch", error);
   }
   const bad = report.checks.filter(({ result }) => result === "failed");
-  // If both kinds of check failed, report the one that is the binary's fault.
+  // Report a failed check that is the binary's fault in preference to one that is the environment's fault.
   const worst = bad.find((check) => !isEnvironment(check)) ?? bad[0];
   if (worst !== undefined) {
     const error = `self-test check ${worst.name} failed: ${worst.reason ?? "no reason given"}`;

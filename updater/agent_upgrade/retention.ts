@@ -11,13 +11,16 @@ import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import { installedAgents, type InstalledBinary, selectedBinary } from "./binaries.ts";
 
-/** Space that all agents together may take, in bytes: five compiled agents. */
+/** Maximum total size of the installed agent binaries, in bytes. It is enough for five compiled agents. */
 export const AGENTS_MAX_BYTES = 512 * 1_024 * 1_024;
-/** Free space below which only the agents in use stay, in bytes: room for an agent release and a system upgrade. */
+/**
+ * Old agents are deleted while less than this many bytes are free. That is room for an agent release and a system
+ * upgrade.
+ */
 export const AGENTS_FREE_MIN_BYTES = 512 * 1_024 * 1_024;
 
 export interface RetentionFacts {
-  /** Oldest first. */
+  /** The installed agent binaries, lowest version first. */
   readonly agents: readonly InstalledBinary[];
   readonly selectedPath: string;
   readonly record: UpdaterRecord;
@@ -39,7 +42,10 @@ export function surplusAgents(facts: RetentionFacts): InstalledBinary[] {
   return surplus;
 }
 
-/** The agent that ran before the selected one. If the journal does not say, the next lower version stands in. */
+/**
+ * Returns the path of the agent that ran before the selected one. If the journal does not name it, assumes the next
+ * lower installed version.
+ */
 function previousAgent({ agents, record, selectedPath }: RetentionFacts): string | undefined {
   const commit = lastCommit(record);
   if (commit?.path === selectedPath && commit.previous !== undefined) return commit.previous.path;

@@ -1,6 +1,6 @@
 /**
- * The events, effects and transition table of an agent upgrade. Pure and total: a state ignores an event that it has no
- * row for, which can only be the late result of an effect that no longer matters.
+ * The events, effects and transition table of an agent upgrade. The code is pure. A state ignores any event for which
+ * it has no row. Such an event can only be the late result of an effect that no longer matters.
  *
  * The table is rendered to `tests/golden/updater_transitions.txt`, so that a change of behaviour shows in review.
  *
@@ -23,7 +23,10 @@ import type { AttemptOutcome, DurablePhase } from "../../contracts/updater/updat
 import type { UpgradeReason } from "../../contracts/releases/upgrade_reasons.ts";
 import { applyRow, type Rows, type Timed, type TransitionResult } from "../machine/durable_machine.ts";
 
-/** Each event that ends a preparation carries the number of bytes downloaded, which saves a separate journal write. */
+/**
+ * The number of bytes downloaded for an upgrade. The events that end the `preparing` phase carry it, so that it needs
+ * no journal write of its own.
+ */
 interface Downloaded {
   readonly downloadedBytes?: number;
 }
@@ -47,7 +50,7 @@ export type AgentEvent =
     readonly digest: string;
     readonly previousPath: string;
     readonly targetPath: string;
-    /** The link selects the target, its bytes match, and that version is running. */
+    /** Whether the target version is already running, with the agent's symlink pointing at an intact copy of it. */
     readonly alreadySelected: boolean;
     readonly bootId?: string | undefined;
   }
@@ -69,14 +72,14 @@ export type AgentEvent =
   | { readonly kind: "ServiceLeft" }
   /** A start or stop job was canceled, refused or lost, which says nothing about the binary. */
   | { readonly kind: "JobInconclusive"; readonly error: string }
-  /** The record for the next step forward could not be written. */
+  /** The upgrade's next step could not be written to the journal. */
   | { readonly kind: "JournalRefused"; readonly error: string }
   | { readonly kind: "RetryDue" }
   /** Root chose a binary, to get the device out of `rollback-failed` or out of a switch that never finishes. */
   | { readonly kind: "RepairRequested"; readonly path: string }
   /** Root chose a binary in place of one that no longer starts, while no upgrade was in progress. */
   | { readonly kind: "AgentAbandoned" } & Replacement
-  /** The committed agent does not become ready, and its file no longer has its digest. */
+  /** An agent whose upgrade was committed does not become ready, and its file no longer matches the recorded digest. */
   | { readonly kind: "AgentDamaged" } & Replacement;
 
 export type AgentEffect =
@@ -89,7 +92,7 @@ export type AgentEffect =
   /** Point the agent's symlink back at the previous binary during recovery, before the updater is READY. */
   | { readonly kind: "RestorePrevious"; readonly path: string }
   | { readonly kind: "StartService"; readonly role: "candidate" | "previous" }
-  /** Let the service manager run whatever the link selects, so that even a quarantined device can report. */
+  /** Let the service manager run the agent that the symlink points at, so that even a quarantined device can report. */
   | { readonly kind: "LeaveService" }
   /** Back off before a retry. */
   | { readonly kind: "Wait" };
@@ -186,13 +189,14 @@ const RESTARTING: State = {
  */
 const ROLLBACK_FAILED: State = {
   RepairRequested: (now, { atMs, path }) => [{ ...now, previousPath: path, updatedAt: instantAt(atMs) }, STOP],
-  // The rollback went to a damaged file, so the updater repairs the device with the agent before that one.
+  // The binary that the rollback tried to start is damaged. Repair the device with the agent that ran before that one.
   AgentDamaged: (now, event) => [
     { ...now, previousPath: event.path, finding: damageAfter(now, event), updatedAt: instantAt(event.atMs) },
     STOP,
   ],
   ServiceStopped: (now) => [now, select(now.previousPath)],
-  // Have the service manager run the agent: the stop may still complete, which would leave the device without one.
+  // The failed stop might still complete and leave the device without an agent. So tell the service manager to keep the
+  // agent running.
   StopFailed: (now, { atMs, error }) => [withDetail(now, atMs, error), LEAVE],
   BinarySelected: (now) => [now, START_PREVIOUS],
   SelectionFailed: (now, { atMs, error }) => [withDetail(now, atMs, error), LEAVE],
@@ -218,7 +222,8 @@ function stateOf({ phase, step }: Transaction): State {
 
 export function transition(record: UpdaterRecord, event: Timed<AgentEvent>): AgentOutcome {
   const now = record.transaction;
-  // Admission has already checked this; the table does not rely on it.
+  // The updater checks that no upgrade is in progress before it accepts an attempt. Check again, so that the table does
+  // not depend on that.
   const isAtRest = now === null || stateOf(now) === AT_REST;
   if (event.kind === "AttemptAccepted") return isAtRest ? begin(record, event) : { record };
   if (event.kind === "AgentAbandoned") {
@@ -232,7 +237,10 @@ export function transition(record: UpdaterRecord, event: Timed<AgentEvent>): Age
   return { record: hasEnded ? addToHistory(record, next) : { ...record, transaction: next }, effect };
 }
 
-/** How a starting updater continues from the journal. An unfinished upgrade is always rolled back. */
+/**
+ * Decides what a starting updater must do, given the journal that it finds. An unfinished upgrade is always rolled
+ * back.
+ */
 export function recover(record: UpdaterRecord, atMs: number): AgentOutcome {
   const now = record.transaction;
   if (now === null) return { record };
@@ -300,19 +308,28 @@ function abandon(
   return { record: { ...record, transaction }, effect };
 }
 
-/** Classifies the failure as `version`, so that `fleet-operator` does not offer this version to the device again. */
+/**
+ * Builds the failure for an agent that root has replaced. Its class is `version`, so that `fleet-operator` does not
+ * offer this version to the device again.
+ */
 function replacedByRootFailure({ installedBy, path }: Replacement): Failure {
   const error = `version ${installedBy.attempt.targetVersion} no longer ran, and root selected ${path}`;
   return { reason: "RepairRequested", failureClass: "version", error };
 }
 
-/** Classifies the failure as `environment`: the disk is at fault, so the same version can be installed again. */
+/**
+ * Builds the failure for a damaged agent binary. Its class is `environment`, because the disk is at fault and the same
+ * version can be installed again.
+ */
 function damagedFileFailure({ installedBy }: Replacement): Failure {
   const error = `the file of version ${installedBy.attempt.targetVersion} was damaged on the disk`;
   return environmentFailure("AgentDamaged", error);
 }
 
-/** Keeps the text of the failure that led to the rollback. */
+/**
+ * Builds the failure for a damaged binary that was found during a rollback. The message includes the earlier failure
+ * that caused the rollback.
+ */
 function damageAfter({ finding }: Transaction, replacement: Replacement): Failure {
   const found = damagedFileFailure(replacement);
   if (finding === undefined || finding.reason === found.reason) return found;
@@ -336,7 +353,7 @@ function rollBack(now: Transaction, atMs: number, failure: Failure): Next {
   return [moveTo(now, atMs, { phase: "rolling-back", failure }), STOP];
 }
 
-/** The binary that root chose takes the place of the previous one. */
+/** Starts a rollback to the binary that root chose, instead of to the previous agent. */
 function rollBackToChosen(now: Transaction, { atMs, path }: EventOf<"RepairRequested">): Next {
   return rollBack({ ...now, previousPath: path }, atMs, environmentFailure("RepairRequested", `root selected ${path}`));
 }
@@ -387,7 +404,10 @@ function moveTo(now: Transaction, atMs: number, { phase, step = "none", failure 
   return defined({ ...now, phase, step, updatedAt: entered.at, transitions, finding, detail: undefined });
 }
 
-/** Adds the outcome to the history. An attempt has one entry, so a repair replaces its `rollback-failed`. */
+/**
+ * Adds an upgrade's outcome to the history. Each attempt has one entry, so the outcome of a repair replaces the
+ * attempt's `rollback-failed` entry.
+ */
 function addToHistory(record: UpdaterRecord, transaction: Transaction): UpdaterRecord {
   const outcome: AttemptOutcome = defined({
     attemptId: transaction.attempt.attemptId,

@@ -48,7 +48,10 @@ interface UpgradeServiceOptions {
   readonly updaterVersion: string;
   readonly journalUnit?: string | undefined;
   readonly bootId?: string | undefined;
-  /** Shared with system upgrades. Held from the decision to admit an attempt until its record is durable. */
+  /**
+   * The lock that agent upgrades share with system upgrades. It is held from the decision to accept an attempt until
+   * the attempt is recorded on disk.
+   */
   readonly lock: Mutex;
   readonly systemUpgrades: SystemUpgrades;
   readonly reboots?: RebootService;
@@ -131,7 +134,7 @@ export class UpgradeService implements UpdaterHandlers {
     return { ok: true, state: await this.status(), systemUpgrade: answer.status };
   }
 
-  /** Makes the checks that need the disk, then starts the transaction. */
+  /** Checks the agent's symlink and binaries on disk, and then starts the upgrade. */
   async #begin(
     attempt: AgentUpgradeAttempt,
     digest: string,

@@ -1,6 +1,7 @@
 /**
- * Turns the result of a start or stop job into an event: a verdict on the binary, on its environment, or on neither. A
- * failure carries a post-mortem small enough for the journal.
+ * Turns the result of starting or stopping the agent into an event for the upgrade's state machine. A failure is blamed
+ * on the binary, on its environment, or on neither. It comes with diagnostics (a post-mortem) small enough for the
+ * journal.
  *
  * @module
  */
@@ -117,7 +118,10 @@ export function boundedPostMortem(found: PostMortem): PostMortem {
   return withLastLines(base, lines, POST_MORTEM_MAX_BYTES);
 }
 
-/** Control characters cost six bytes each in JSON and can move a terminal's cursor. */
+/**
+ * Truncates the text, and replaces control characters with spaces. They would cost six bytes each in JSON, and could
+ * move a terminal's cursor.
+ */
 function clean(text: string, maxChars: number = SHORT_TEXT_MAX_CHARS): string {
   // deno-lint-ignore no-control-regex -- control characters are what is replaced
   return bounded(text.replaceAll(/[\u0000-\u001f\u007f]/g, " ").toWellFormed(), maxChars);

@@ -37,7 +37,10 @@ export async function linuxSystem(paths: ManagedPaths, config: UpdaterConfig, lo
   };
 }
 
-/** Prefers the id that systemd passes in: inside a container, the unit's sandbox may see the host's boot id. */
+/**
+ * Returns the current boot id. It prefers the id that systemd passes in, because inside a container the unit's sandbox
+ * may see the host's boot id.
+ */
 function thisBootId(): string | undefined {
   const fromUnit = Deno.env.get("FLEET_UPDATER_BOOT_ID") ?? "";
   return fromUnit === "" ? currentBootId() : kernelBootId(fromUnit);
@@ -45,7 +48,7 @@ function thisBootId(): string | undefined {
 
 const PROGRAMS = ["/usr/bin/apt-get", "/usr/bin/dpkg", "/usr/bin/systemd-run", "/usr/bin/timeout"] as const;
 
-/** Null unless the updater runs as root. */
+/** Creates the adapter that reboots this machine. Returns null unless the updater runs as root and without `--root`. */
 function systemdHost(paths: ManagedPaths, bounds: UpdaterBounds, log: Logger): LinuxHost | null {
   // An updater with --root is a test, and must neither reboot the machine nor touch its packages.
   const isRooted = paths.stateDirectory !== managedPaths().stateDirectory;
@@ -55,7 +58,7 @@ function systemdHost(paths: ManagedPaths, bounds: UpdaterBounds, log: Logger): L
   return new LinuxHost({ fs: osFileSystem, clock: systemClock, log, bounds, tool, command, deviceOf });
 }
 
-/** Null unless apt is installed. */
+/** Creates the adapters that a system upgrade needs. Returns null if apt or another required program is missing. */
 async function aptSteps(
   host: LinuxHost,
   paths: ManagedPaths,

@@ -35,7 +35,7 @@ interface RepairCommand {
   /** The id from `updater.json`. Undefined on a device that uses a join token: its id is in the membership file. */
   readonly deviceId: string | undefined;
   readonly arch: Architecture;
-  /** A version, or `previous` for the one that the journal names. */
+  /** The agent version to switch to. `previous` stands for the previous agent that the journal names. */
   readonly select: string | undefined;
   readonly output: OutputFormat;
   readonly print: (text: string) => void;
@@ -49,7 +49,7 @@ export async function repairCommand(command: RepairCommand): Promise<number> {
   return await repairJournal(command);
 }
 
-/** The live updater's report, or null when none answers. */
+/** Asks the running updater for its repair report. Returns null if no updater is listening. */
 function liveReport({ paths, signal }: RepairCommand): Promise<RepairReport | null> {
   return ifRunning(askRepair(paths.repairSocket, { request: "show" }, signal));
 }
@@ -99,7 +99,10 @@ function previousVersion({ state, binaries }: RepairReport): string {
   });
 }
 
-/** No updater answers: either it is simply stopped, or a corrupt journal keeps it from starting. */
+/**
+ * Repairs a corrupt journal, which keeps the updater from starting. Called when no updater answers. Throws if the
+ * journal is intact, because the updater is then merely stopped.
+ */
 async function repairJournal(command: RepairCommand): Promise<number> {
   const { paths, fs, select, progress } = command;
   const lock = await acquireLock(paths.updaterLock);

@@ -1,6 +1,7 @@
 /**
- * `fleet-updater serve`: the service. It takes the lock, opens the journal, restores the symlink, opens the sockets and
- * sends READY. The rest of recovery comes after that, because a starting agent asks the updater for its transaction.
+ * `fleet-updater serve`, the updater's service. It takes the updater's lock, opens the journal, restores the agent's
+ * symlink, opens the sockets and sends READY. Only then does it finish recovering from an interrupted upgrade, because
+ * a starting agent asks the updater about that upgrade.
  *
  * @module
  */
@@ -63,13 +64,13 @@ export const UPDATER_SHUTDOWN_MS = 5_000;
 
 /** The operating system that the updater upgrades and reboots. */
 export interface OperatingSystem {
-  /** Null if it has no boot id. */
+  /** Identifies the current boot. Null if the system has no boot id. */
   readonly boot: BootFacts | null;
-  /** Null if it cannot be rebooted. */
+  /** Reboots the system. Null if this updater cannot do so. */
   readonly host: Pick<UpgradeHost, "reboot"> | null;
-  /** Null if it cannot be upgraded. */
+  /** The adapters for system upgrades. Null if the system cannot be upgraded. */
   readonly steps: StepContext | null;
-  /** Null if it has no system journal. */
+  /** Reads the systemd journal. Null if the system has none. */
   readonly logs: SystemJournal | null;
   readonly readInventory?: () => Inventory;
   readonly readMachine?: () => MachineReadings;
@@ -86,7 +87,7 @@ interface ServeCommand {
 const UMASK = 0o022;
 const STATE_DIRECTORY_MODE = 0o700;
 const RUN_DIRECTORY_MODE = 0o755;
-/** Owner and group only: anyone who can connect can request an upgrade. */
+/** Only the owner and the group may use the updater's socket, because anyone who connects can request an upgrade. */
 const SOCKET_MODE = 0o660;
 
 /**
@@ -132,7 +133,10 @@ async function leaveAgent({ config, log }: ServeCommand): Promise<void> {
   await services.close();
 }
 
-/** Returns null if the journal is corrupt. The updater does not guess its state, so it cannot serve. */
+/**
+ * Opens the journal of agent upgrades. Returns null if it is corrupt. The updater then cannot serve, because it never
+ * guesses its state.
+ */
 async function openJournal(
   paths: ManagedPaths,
   log: Logger,
@@ -156,7 +160,7 @@ interface Updater {
   readonly systemUpgrades: SystemUpgrades;
   readonly hostLogs: HostLogService;
   readonly readMachine: OperatingSystem["readMachine"];
-  /** Starts the part of an agent upgrade's recovery that comes after READY. */
+  /** Finishes recovering from an interrupted agent upgrade. Call it after the updater has sent READY. */
   readonly proceed: () => void;
   readonly admissionLock: Mutex;
   readonly socketGid: number | undefined;
@@ -199,7 +203,7 @@ async function recoverUpdater(
   if (underSystemd && record.transaction?.phase === "preparing") {
     await endTransientUnit(systemTool(systemClock), PROBE_UNIT);
   }
-  // No attempt is admitted without the reserve, so fill it before the socket opens.
+  // The updater refuses upgrades unless disk space is reserved for the journal. Reserve it before the socket opens.
   if (!isActive(record)) await store.refillReserve();
   const proceed = await machine.recover();
 
@@ -314,8 +318,8 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
   await notifier.notify({ stopping: true });
   closing.abort(signal.aborted ? signal.reason : fatal);
   await withDeadline(UPDATER_SHUTDOWN_MS, "stop the updater", async () => {
-    // The agent keeps running. A start or stop job that ends from here on counts as neither its success nor its
-    // failure.
+    // Leave the agent running. If a job to start or stop the agent ends after this point, it counts as neither a
+    // success nor a failure.
     const parts = [services.close(), machine.stop(), systemUpgrades.stop(), updater.reboots.stop()];
     await Promise.all([...parts, socket.finished, repairSocket.finished, maintenance]);
   }).catch((error) => log.warn("updater stopped late", { error: errorText(error) }));
@@ -325,8 +329,8 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
 }
 
 /**
- * Holds the admission lock while an updater that apt installed is on trial, so that no attempt starts. A failed trial
- * restores the earlier journal and ledger, which would erase the record of such an attempt.
+ * Blocks upgrades while a new updater that apt installed is on trial, by holding the admission lock. A failed trial
+ * restores the earlier journal and ledger, which would erase the record of any upgrade started meanwhile.
  */
 function beginTrial(marker: string, { admissionLock, systemUpgrades }: Updater, signal: AbortSignal): void {
   if (systemUpgrades.capabilities.length === 0) {

@@ -32,7 +32,7 @@ export async function askRepair(
   return answer.report;
 }
 
-/** The answer, or null if no updater is listening. */
+/** Awaits a request to the updater. Returns its answer, or null if no updater is listening. */
 export async function ifRunning<T>(answer: Promise<T>): Promise<T | null> {
   try {
     return await answer;

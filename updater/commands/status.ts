@@ -37,7 +37,10 @@ export async function statusCommand(
 
 type AgentService = RepairReport["service"];
 
-/** Undefined for anyone but root, who alone may use the repair socket. */
+/**
+ * Asks the updater for the state of the agent's service. Undefined if the request fails, as it does for anyone but
+ * root, because only root may use the repair socket.
+ */
 async function readAgentService(
   { repairSocket }: ManagedPaths,
   signal: AbortSignal,
@@ -50,7 +53,7 @@ async function readAgentService(
   }
 }
 
-/** Whether upgrades of either kind are refused until root repairs the device. */
+/** Whether the updater refuses agent upgrades or system upgrades until root repairs the device. */
 export function needsRoot({ quarantined, ledgerProblem, linkProblem, journalProblem }: UpdaterState): boolean {
   return quarantined || [ledgerProblem, linkProblem, journalProblem].some((problem) => problem !== undefined);
 }
@@ -59,7 +62,7 @@ export function renderState(state: UpdaterState, service?: AgentService): string
   return renderLines(stateLines(state, service));
 }
 
-/** The state, plus what root needs to know to choose a binary. */
+/** Formats a repair report: the updater's state, plus what root needs to know to choose an agent binary. */
 export function renderReport(report: RepairReport): string {
   const { selectedPath, binaries, moreBinaries, service, state } = report;
   return renderLines([
@@ -88,7 +91,7 @@ function serviceText({ unit, active, restarts, statusText }: AgentService): stri
   }`;
 }
 
-/** What to do about an agent that does not run although no upgrade is switching it. */
+/** Returns lines of advice if the agent is not running, although no upgrade is in progress. */
 function troubleLines({ quarantined, transaction }: UpdaterState, service: AgentService | undefined): string[] {
   const isAtRest = !quarantined && (transaction === null || isTerminalPhase(transaction.status.phase));
   if (!isAtRest || service === undefined || service.active === "active") return [];

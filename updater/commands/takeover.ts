@@ -1,5 +1,6 @@
 /**
- * The updater's part in a package's takeover, which `deploy/debian/takeover.sh` directs (docs/design/packaging.md).
+ * Helps a new updater from a Debian package take over from the running one. `deploy/debian/takeover.sh` directs the
+ * takeover (docs/design/packaging.md).
  *
  * @module
  */
@@ -19,11 +20,15 @@ import { EXIT_ACTIVE } from "./idle.ts";
 
 /** How often an updater on trial checks whether the trial has ended, in ms. The trial itself lasts 30 s. */
 const TRIAL_POLL_MS = 500;
-/** Maximum size of the note on a failed takeover, in bytes. The script writes one line of under 500. */
+/**
+ * Maximum size of the file in which `takeover.sh` says why a new updater did not take over, in bytes. The script writes
+ * one line of under 500 bytes.
+ */
 export const PACKAGE_PROBLEM_MAX_BYTES = 1_024;
 
 /**
- * `fleet-updater check`: whether this build could take over. Writes nothing, prints one line, returns the exit code.
+ * `fleet-updater check`: checks whether this build could replace the running updater. It changes nothing, prints one
+ * line and returns the exit code.
  */
 export async function checkCommand(
   paths: ManagedPaths,
@@ -57,7 +62,10 @@ export async function waitForTrialEnd(
   while (!signal.aborted && await fs.stat(marker).catch(() => null) !== null) await pause(clock, TRIAL_POLL_MS, signal);
 }
 
-/** Why the installed package has not taken over in this boot. */
+/**
+ * Reads why the updater from the installed package has failed to take over in this boot. Undefined if no failure is
+ * recorded.
+ */
 export async function readPackageProblem(paths: ManagedPaths, fs: FileSystem): Promise<string | undefined> {
   try {
     const bytes = await fs.readFile(`${paths.runDirectory}/package-problem`, PACKAGE_PROBLEM_MAX_BYTES);

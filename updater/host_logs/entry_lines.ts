@@ -35,17 +35,17 @@ export function entryLines(message: string, passwords: readonly string[]): strin
   return withoutUrlSecrets(text).trimEnd().split("\n").map(lastDrawn);
 }
 
-/** A progress display redraws its line after each carriage return, and a terminal ends up showing the last version. */
+/** Returns what a terminal would end up showing for a line that a progress display redraws with carriage returns. */
 function lastDrawn(line: string): string {
   return line.split("\r").findLast((version) => version !== "") ?? "";
 }
 
-/** The agent and the updater write JSON to the journal. Any other message stays as it is. */
+/** Formats a JSON log message from the agent or the updater as readable text. Returns any other message unchanged. */
 function formatMessage(message: string): string {
   if (!message.startsWith('{"time":')) return message;
   try {
     const { time, level, message: text, program: _, ...fields } = JSON.parse(message);
-    // The journal has its own time for each line.
+    // Strip the timestamp, because the systemd journal has its own for each line.
     return humanLine(time, level, text, fields, false).replace(/^\S* /, "");
   } catch {
     return message;

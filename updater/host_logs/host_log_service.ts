@@ -35,7 +35,7 @@ export type HostLogAnswer =
 interface HostLogOptions {
   /** Null if the updater runs without systemd. */
   readonly journal: SystemJournal | null;
-  /** Hidden wherever they occur. */
+  /** Passwords to redact wherever they occur in the logs. */
   readonly passwords: readonly string[];
   readonly clock: Clock;
 }
@@ -78,7 +78,7 @@ export class HostLogService {
     const query = { log, boots: bootsOf(request), from: positionOf(before)?.cursor };
     const last = (count: number) =>
       journal.read({ ...query, count, timeoutMs: Math.max(1, Math.round(endMs - clock.monotonicMs())) }, signal);
-    // The entry at the position is read again, because it may have more lines than were sent.
+    // Read one extra entry. The read starts at the entry that `before` points into, which may have unsent lines.
     if (before !== undefined) return await last(tail + 1);
     if (after === undefined || tail <= FOLLOW_ENTRIES) return await last(tail);
     const end = await last(FOLLOW_ENTRIES);
@@ -108,7 +108,7 @@ function logOf({ cutBy, entries }: JournalEnd, request: HostLogRequest, password
     defined({ lines: newestFirst.toReversed(), cursor: entries[0]?.cursor, cutBy: limit });
   let bytes = 0;
   for (const [index, entry] of entries.entries()) {
-    // The position in the journal decides what is new, because the clock may have been set back.
+    // Stop at the last entry that the client has. Compare cursors, not times, because the clock may have been set back.
     if (entry.cursor === after) return result();
     let sent = entry.cursor === before?.cursor ? before.sent : 0;
     for (const text of textsOf(entry, entries[index + 1], passwords).toReversed().slice(sent)) {

@@ -12,7 +12,8 @@ import type { JournalEnd, JournalEntry, SystemJournal } from "./system_journal.t
 const FILTERS: Readonly<Record<HostLogName, readonly string[]>> = {
   "agent": ["--unit=fleet-agent.service"],
   "updater": ["--unit=fleet-updater.service", "--unit=fleet-updater-takeover.service"],
-  // journalctl fails if it gets only a pattern and no unit matches it, so the second unit is named in full.
+  // The second filter repeats a unit by its full name, because journalctl fails if it gets only a pattern that matches
+  // no unit.
   "system-upgrade": ["--unit=fleet-system-upgrade-*", "--unit=fleet-system-upgrade-step.service"],
   "kernel": ["_TRANSPORT=kernel"],
 };
@@ -24,6 +25,8 @@ const FORMAT = ["--quiet", "--no-pager", "--reverse", "--all", "--output=json", 
 const CURSOR_REGEXP = /^[a-z]=[0-9a-f]+(?:;[a-z]=[0-9a-f]+)*$/;
 
 /**
+ * Creates a reader of the systemd journal that runs `journalctl`.
+ *
  * @param bootId The current boot id. journalctl cannot determine it reliably: inside a container, the unit's sandbox
  * may see the host's boot id.
  */
@@ -60,7 +63,7 @@ function endOf({ end, exitCode, message, stdout }: ToolRun): JournalEnd {
   throw new FleetError(`journalctl failed: ${message}`, { code: "E_HOST_LOG" });
 }
 
-/** Undefined for a line that a limit has cut short. */
+/** Parses one line of journalctl's JSON output. Undefined for a line that the time or size limit has cut short. */
 function entryOf(line: string): JournalEntry | undefined {
   try {
     const { __CURSOR: cursor, __REALTIME_TIMESTAMP: time, _BOOT_ID: bootId, MESSAGE: message } = JSON.parse(line);
@@ -70,7 +73,10 @@ function entryOf(line: string): JournalEntry | undefined {
   }
 }
 
-/** journalctl prints a message with control characters, such as dpkg's progress, as a list of bytes. */
+/**
+ * Converts an entry's `MESSAGE` field to text. journalctl prints the field as a list of bytes if it contains control
+ * characters, as dpkg's progress output does.
+ */
 function textOf(message: unknown): string {
   if (typeof message === "string") return message;
   if (!Array.isArray(message)) return "";

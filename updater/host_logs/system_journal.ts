@@ -6,7 +6,7 @@
 import type { HostLogName } from "../../contracts/containers/logs.ts";
 
 export interface JournalEntry {
-  /** Names this entry and no other, in printable ASCII. */
+  /** The entry's unique id in the systemd journal, in printable ASCII. */
   readonly cursor: string;
   readonly bootId: string;
   readonly atUs: number;

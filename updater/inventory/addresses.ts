@@ -19,14 +19,20 @@ const LOCAL_BRIDGE = /^(?:docker|podman|cni|virbr|lxcbr|br-[0-9a-f]{12})/;
 /** The kernel's flags for an IPv6 address that is temporary, a duplicate, deprecated or tentative. */
 const SHORT_LIVED_FLAGS = 0x01 | 0x08 | 0x20 | 0x40;
 
-/** The numbers are in the byte order of `/proc/net/route`, which is little-endian on both architectures. */
+/**
+ * An IPv4 route. The numbers have the byte order of `/proc/net/route`, which is little-endian on x86_64 and aarch64.
+ */
 interface Route {
   readonly card: string;
   readonly network: number;
   readonly mask: number;
 }
 
-/** @param root Prefix of `/proc` and `/sys` */
+/**
+ * Reads the device's IP and MAC addresses.
+ *
+ * @param root Prefix of `/proc` and `/sys`
+ */
 export function readAddresses(root: string): Addresses {
   const routes = rowsOf(`${root}/proc/net/route`).slice(1).map((row): Route => (
     { card: row[0] ?? "", network: parseInt(row[1] ?? "", 16), mask: parseInt(row[7] ?? "", 16) }
@@ -43,7 +49,7 @@ function rowsOf(path: string): string[][] {
   return readSystemFile(path).split("\n").filter(Boolean).map((line) => line.trim().split(/\s+/));
 }
 
-/** The addresses of a network card with a default route come first. */
+/** Lists the device's IPv4 addresses. Those of a network card with a default route come first. */
 function ipv4Addresses(root: string, routes: readonly Route[], uplinks: ReadonlySet<string>): string[] {
   const cardOf = (address: string) => {
     const number = address.split(".").reduceRight((sum, byte) => sum * 256 + Number(byte), 0);
@@ -70,7 +76,8 @@ function ipv6Addresses(root: string): string[] {
 function macAddresses(root: string, uplinks: ReadonlySet<string>): string[] {
   const folder = `${root}/sys/class/net`;
   const value = (card: string, name: string) => readSystemFile(`${folder}/${card}/${name}`).trim();
-  // A wireless card that is only scanning gets a new random address every few minutes.
+  // Skip a card whose MAC address keeps changing. A wireless card that is only scanning gets a new random one every few
+  // minutes.
   const isSteady = (card: string) => value(card, "addr_assign_type") === "0" || value(card, "operstate") === "up";
   return (existsSync(folder) ? readdirSync(folder).sort() : [])
     .filter((card) => uplinks.has(card) || (existsSync(`${folder}/${card}/device`) && isSteady(card)))

@@ -16,7 +16,11 @@ const FILLERS = [
   /^(?:[\W_0]*|[\W_f]*|[\W_x]*)$/i,
 ];
 
-/** @param root Prefix of `/proc` and `/sys` */
+/**
+ * Reads the machine's memory size, model and serial number.
+ *
+ * @param root Prefix of `/proc` and `/sys`
+ */
 export function readHardware(root: string): Pick<Inventory, "memoryBytes" | "model" | "serialNumber"> {
   const value = (path: string) => {
     const text = shortLine(readSystemFile(`${root}/sys/${path}`));

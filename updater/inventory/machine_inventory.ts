@@ -22,7 +22,11 @@ const REREAD_MS = 5 * 60_000;
  */
 const AFTER_CHANGE_MS = 60 * 60_000;
 
-/** @param root Prefix of `/proc` and `/sys` */
+/**
+ * Returns a function that reports the machine's hardware and network addresses.
+ *
+ * @param root Prefix of `/proc` and `/sys`
+ */
 export function machineInventory(clock: Pick<Clock, "monotonicMs">, root = ""): () => Inventory {
   const hardware = readHardware(root);
   let known: Addresses = readAddresses(root);
@@ -31,7 +35,8 @@ export function machineInventory(clock: Pick<Clock, "monotonicMs">, root = ""): 
 
   function reread(nowMs: number): void {
     const found = readAddresses(root);
-    // A link that is down has no address. The last one still helps to find the device, and usually comes back.
+    // Keep the last known addresses while the link is down and has none. They still help to find the device, which
+    // usually gets them back.
     if (found.addresses.length === 0) return;
     const hasChanged = JSON.stringify(found) !== JSON.stringify(known);
     known = found;

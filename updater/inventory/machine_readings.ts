@@ -80,7 +80,11 @@ function heatLevel(sensor: Sensor | undefined): Level {
   return sensor.tempC >= sensor.limitC ? "bad" : "between";
 }
 
-/** @param root Prefix of `/proc` and `/sys` */
+/**
+ * Returns a function that reads the machine's available memory and temperature.
+ *
+ * @param root Prefix of `/proc` and `/sys`
+ */
 export function machineReadings(clock: Pick<Clock, "monotonicMs">, root = ""): () => MachineReadings {
   let shortage: BadPeriod | null = null;
   let heat: BadPeriod | null = null;

@@ -1,11 +1,11 @@
 /**
- * The loop under agent upgrades and system upgrades: apply an event, persist the next record, run the effect, and feed
- * its result back as the next event.
+ * The state machine that drives both agent upgrades and system upgrades. It applies an event, writes the new state (the
+ * record) to disk, and runs the next action (the effect). The effect's result is the next event.
  *
  * The record is the whole state and every effect is idempotent, so after a crash at any point a new machine can
  * continue from the stored record alone.
  *
- * Timeouts belong to the effects, so a restart cannot lose a timeout, and tests have no scheduler to mock.
+ * Each effect handles its own timeout, so a restart cannot lose a timeout, and tests have no scheduler to mock.
  *
  * @module
  */
@@ -20,7 +20,7 @@ export type Timed<Event> = Event & { readonly atMs: number };
 /** The result of a transition. Returning the same record object means that there is nothing to persist. */
 export interface TransitionResult<State, Effect> {
   readonly record: State;
-  /** Runs once the record is durable. */
+  /** The action to run once the record is safely on disk. */
   readonly effect?: Effect | undefined;
 }
 
@@ -47,7 +47,10 @@ export interface MachineOptions<State> {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** Applies one event at a time and runs one effect at a time. A subclass supplies the table, store and effects. */
+/**
+ * A state machine whose state survives a crash. It applies one event at a time, and runs one effect at a time. A
+ * subclass supplies the transition table, the storage and the effects.
+ */
 export abstract class DurableMachine<State, Event, Effect> {
   readonly #clock: Pick<Clock, "nowMs">;
   readonly #onFatal: (error: unknown) => void;
@@ -73,10 +76,13 @@ export abstract class DurableMachine<State, Event, Effect> {
   /** Runs an effect. An expected failure is an event; anything thrown before the signal aborts is fatal. */
   protected abstract execute(effect: Effect, signal: AbortSignal): Promise<Event>;
 
-  /** Called after the record has changed. There is no event during recovery. */
+  /** Called after the record has changed. `event` is undefined if recovery at startup made the change. */
   protected abstract onChange(previous: State, event?: Event): void;
 
-  /** The event to apply instead when an effect's result cannot be persisted. By default that is fatal. */
+  /**
+   * Called when an effect's result cannot be written to disk. Returns the event to apply instead. By default it
+   * rethrows the error, which is fatal.
+   */
   protected onPersistError(error: unknown): Event {
     throw error;
   }
@@ -177,7 +183,8 @@ export abstract class DurableMachine<State, Event, Effect> {
   async #step(effect: Effect, signal: AbortSignal): Promise<Effect | undefined> {
     const event = await this.execute(effect, signal);
     return await this.#commits.runExclusive(async () => {
-      // Checked under the lock, because a preemption may have been queued ahead of this result.
+      // Check for an abort while holding the lock, because a call to `preempt` may have been queued ahead of this
+      // result.
       if (signal.aborted) return undefined;
       return await this.#apply(event).catch((error) => this.#apply(this.onPersistError(error)));
     });
@@ -191,7 +198,10 @@ export abstract class DurableMachine<State, Event, Effect> {
     return this.transition(this.#record, { ...event, atMs: this.#clock.nowMs() });
   }
 
-  /** The only place where the record changes. It releases the effect only after the record is persisted. */
+  /**
+   * Writes a new record to disk, and only then returns the effect to run. This is the only place where the record
+   * changes.
+   */
   async #commit({ record, effect }: TransitionResult<State, Effect>, event?: Event): Promise<Effect | undefined> {
     const previous = this.#record;
     if (record === previous) return effect;

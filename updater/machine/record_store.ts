@@ -26,10 +26,10 @@ export interface RecordFormat<T> {
   readonly reserveDirectory: string;
   readonly reserveSlots: number;
   readonly maxBytes: number;
-  /** Version of the body. */
+  /** The schema version of the stored record. */
   readonly schema: number;
   readonly decoder: Decoder<T>;
-  /** What a missing file means. */
+  /** The record to use if the file does not exist. */
   readonly empty: T;
 }
 
@@ -37,7 +37,9 @@ function isOutOfSpace(error: unknown): boolean {
   return isFleetError(error, "E_FS_ENOSPC") || isFleetError(error, "E_FS_EDQUOT");
 }
 
-/** Only the process that holds the updater's lock may write to a store. */
+/**
+ * Keeps one record in a file that survives power cuts. Only the process that holds the updater's lock may write to it.
+ */
 export class RecordStore<T> {
   readonly #fs: FileSystem;
   readonly #format: RecordFormat<T>;
@@ -97,7 +99,10 @@ export class RecordStore<T> {
     }
   }
 
-  /** Returns false if the write was skipped to spare the reserve. */
+  /**
+   * Replaces the record's file. On a full disk it uses a preallocated reserve slot, unless `spare` is set. In that case
+   * it skips the write and returns false.
+   */
   async #write(path: string, bytes: Uint8Array, spare: boolean): Promise<boolean> {
     try {
       await replaceFile(this.#fs, path, bytes, { mode: FILE_MODE });
@@ -211,7 +216,7 @@ export class RecordStore<T> {
     this.#slots = [];
     for (const slot of this.#allSlots()) {
       const info = await this.#fs.stat(slot);
-      // A slot of any other size was in use during a power cut and must be recreated.
+      // Count only reserve slots of full size. Any other slot was in use during a power cut, and must be recreated.
       if (info?.kind === "file" && info.sizeBytes === this.#format.maxBytes) this.#slots.push(slot);
     }
   }

@@ -19,7 +19,7 @@ export function refuse(
   return defined({ code, message: bounded(message), failureClass, retryable: failureClass !== "policy", field });
 }
 
-/** An admission decision against an attempt. It changes nothing on the device. */
+/** The updater's decision not to start an upgrade attempt. A refusal changes nothing on the device. */
 export interface Refused {
   readonly kind: "refuse";
   readonly refusal: UpdaterRefusal;
@@ -47,7 +47,7 @@ export function wrongDevice(wanted: string, actual: string): Refused {
   return refuseForGood("E_WRONG_DEVICE", `the attempt is for device ${wanted}, but this is ${actual}`, "deviceId");
 }
 
-/** What decides whether an upgrade of either kind can start now. */
+/** The facts that decide whether an agent upgrade or a system upgrade can start now. */
 export interface Availability {
   readonly stopping: boolean;
   readonly quarantined: boolean;
@@ -59,7 +59,7 @@ export interface Availability {
   readonly reserveComplete: boolean;
 }
 
-/** Refuses an attempt while the updater is unavailable. Only one upgrade, of either kind, runs at a time. */
+/** Refuses an attempt while the updater is unavailable. Only one agent upgrade or system upgrade runs at a time. */
 export function refuseIfUnavailable(now: Availability, store: "journal" | "ledger"): Refused | undefined {
   if (now.stopping) return refuseForNow("E_STOPPING", "the updater is stopping");
   if (now.quarantined) {

@@ -22,7 +22,9 @@ interface RebootServiceOptions {
   /** Null if this updater cannot reboot its system. */
   readonly host: Pick<UpgradeHost, "reboot"> | null;
   readonly bootId: string | undefined;
-  /** Shared with both kinds of upgrade, so that none is admitted together with a reboot. */
+  /**
+   * The lock that reboots share with agent and system upgrades, so that no upgrade is accepted together with a reboot.
+   */
   readonly lock: Mutex;
   readonly upgrades: () => Pick<Availability, "agentUpgradeActive" | "systemUpgradeActive" | "quarantined">;
   readonly readHold: () => Promise<DeviceHold | undefined>;
@@ -54,7 +56,11 @@ export class RebootService {
     return this.#state !== undefined && this.#state.error === undefined;
   }
 
-  /** @returns the refusal, or undefined if the reboot is accepted or this attempt was already accepted */
+  /**
+   * Handles a request to reboot the device.
+   *
+   * @returns the refusal, or undefined if the reboot is accepted or this attempt was already accepted
+   */
   request({ attemptId, bootId }: RebootRequest): Promise<UpdaterRefusal | undefined> {
     const { host, lock, readHold, upgrades } = this.#options;
     return lock.runExclusive(async () => {
@@ -97,7 +103,7 @@ export class RebootService {
       const result = await host.reboot(signal);
       error = result.ok ? "the device was not rebooted" : result.failure.error;
     } catch (thrown) {
-      // The shutdown stops the updater too, which is no failure.
+      // The reboot stops the updater too, so an abort is not a failure.
       if (signal.aborted) return;
       error = errorText(thrown);
     }

@@ -43,7 +43,8 @@ export async function replaceDamagedAgent(context: DamageContext, signal: AbortS
   const { transaction } = record;
   const commit = lastCommit(record);
   if (transaction === null || commit === undefined || isActive(record)) return;
-  // Leave a quarantine for root to repair, unless the failed rollback targeted the committed agent or its predecessor.
+  // If a failed rollback has quarantined the device, leave the repair to root. The exception is a rollback that tried
+  // to start the last committed agent or the one before it.
   if (isQuarantined(record) && ![commit.path, commit.previous?.path].includes(transaction.previousPath)) return;
   if (await selectedPath(context) !== commit.path || !await isDamaged(fs, commit, signal)) return;
   const { previous } = commit;
@@ -75,7 +76,10 @@ async function isDamaged(
   return found === null || (sha256 !== undefined && found.sha256 !== sha256);
 }
 
-/** Synthesizes the upgrade that installed the agent. A later, failed attempt has overwritten it in the journal. */
+/**
+ * Builds a stand-in for the upgrade that installed the agent. A later, failed attempt has overwritten the real one in
+ * the journal.
+ */
 function standInTransaction(
   paths: ManagedPaths,
   { attempt: { arch, deviceId } }: Transaction,

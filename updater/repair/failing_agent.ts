@@ -11,7 +11,7 @@ import type { ServiceManager, ServiceState } from "../services/service_manager.t
 
 /** First interval between checks of the agent, in ms. It is short because damage usually shows at boot. */
 const CHECK_MIN_MS = 2_000;
-/** Interval that the checks settle at, in ms. */
+/** Longest interval between checks of the agent, in ms. The interval doubles after each check until it reaches this. */
 const CHECK_MAX_MS = 30_000;
 /**
  * An agent counts as failing after this many consecutive restarts. After a single restart, it might be about to become
@@ -40,7 +40,7 @@ export function nextStreak(last: Streak | undefined, { active, restarts }: Servi
   const none = { restarts, failures: 0, reported: 0 };
   // A stopped agent ends the streak: assume that someone stopped it deliberately.
   if (last === undefined || active === "inactive" || active === "failed") return none;
-  // A start by hand or by the updater resets the count.
+  // The restart counter went down, so a person or the updater has started the agent afresh.
   if (restarts < last.restarts) return none;
   if (restarts === last.restarts && active === "active") return none;
   const failures = last.failures + restarts - last.restarts;

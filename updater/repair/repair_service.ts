@@ -214,7 +214,7 @@ function refusalResponse(message: string): RepairResponse {
   return { ok: false, error: refuse("E_REQUEST_INVALID", message, "internal") };
 }
 
-/** Owner only: anyone who can connect can choose the device's agent. */
+/** Only the owner may use the repair socket, because anyone who connects can choose the device's agent. */
 const SOCKET_MODE = 0o600;
 
 /** Creates the repair socket and serves it until the signal aborts. */

@@ -76,7 +76,10 @@ export async function replaceCorruptJournal(
 /** Stands in for the id of a device that has yet to join. */
 export const UNJOINED_ID = "unjoined";
 
-/** An attempt for a binary that is already installed, where the journal needs one and has none. */
+/**
+ * Makes up an upgrade attempt for an installed binary. Used when the journal must name an attempt, but has none for
+ * that binary.
+ */
 export function standInAttempt(
   { deviceId, arch, version, attemptId }: Omit<ReplacementChoice, "nowMs">,
   { sha256, sizeBytes }: InstalledDigest,
@@ -87,7 +90,7 @@ export function standInAttempt(
     deviceId,
     targetVersion: version,
     arch,
-    // The reserved top-level domain of RFC 2606: this attempt is never fetched.
+    // This URL is never fetched. It uses the top-level domain `.invalid`, which RFC 2606 reserves.
     artifact: { url: "https://repair.invalid/", maxBytes: Math.max(1, sizeBytes), sha256 },
   };
 }
@@ -158,7 +161,10 @@ function renewalError(message: string, code: string): FleetError {
   return new FleetError(`Cannot renew the ledger: ${message}`, { code, failureClass: "environment" });
 }
 
-/** Copies rather than renames, because a missing file would mean that no upgrade ever ran. Null if there is no file. */
+/**
+ * Saves a copy of an untrusted journal or ledger, and returns the copy's path, or null if there is no file. It does not
+ * rename the file, because a missing file would mean that no upgrade ever ran.
+ */
 async function archiveFile(fs: FileSystem, path: string, nowMs: number): Promise<string | null> {
   const chunks = await fs.readChunks(path);
   if (chunks === null) return null;

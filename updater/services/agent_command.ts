@@ -12,15 +12,15 @@ import { currentBootId } from "./processes.ts";
 export interface AgentUser {
   readonly uid: number;
   readonly gid: number;
-  /** For `USER` and `LOGNAME`. */
+  /** The user name, for the environment variables `USER` and `LOGNAME`. */
   readonly name?: string;
-  /** For `HOME`. */
+  /** The home directory, for the environment variable `HOME`. */
   readonly home?: string;
 }
 
 /** The user and environment of every run of an agent binary. */
 export interface AgentSurroundings {
-  /** Default: the updater's own account, as when the updater runs unprivileged. */
+  /** The account to run the agent as. Defaults to the updater's own, as is needed when the updater is unprivileged. */
   readonly user?: AgentUser;
   /** Extra environment variables. They override the defaults, such as `PATH` and `LANG`. */
   readonly environment?: Readonly<Record<string, string>>;
@@ -34,7 +34,10 @@ export interface AgentCommand {
   readonly gid?: number;
 }
 
-/** From util-linux, which every Debian has: sets `no_new_privs`, then execs the program under the same pid. */
+/**
+ * Where to look for `setpriv`, which sets `no_new_privs` and then execs a program under the same pid. It is part of
+ * util-linux, which every Debian system has.
+ */
 const SETPRIV_PATHS = ["/usr/bin/setpriv", "/bin/setpriv"];
 
 function isFile(path: string): boolean {
@@ -45,7 +48,11 @@ function isFile(path: string): boolean {
   }
 }
 
-/** @param variables For this run only; they override all others */
+/**
+ * Builds the command that runs an agent binary with the agent's user and environment.
+ *
+ * @param variables Environment variables for this run only. They override all others
+ */
 export function agentCommand(
   path: string,
   args: readonly string[],
@@ -79,7 +86,10 @@ const HEAD_BYTES = 20;
 /** `e_machine` of an ELF header. */
 const MACHINES: ReadonlyMap<number, string> = new Map([[62, "x86_64"], [183, "aarch64"], [3, "i386"], [40, "arm"]]);
 
-/** Why a file that starts with `head` (20 bytes, or all of a shorter file) cannot run on `arch`, if it cannot. */
+/**
+ * Says why a file cannot run on `arch`, or returns undefined if its format fits. `head` is the file's first 20 bytes,
+ * or all of a shorter file.
+ */
 export function formatProblem(head: Uint8Array, arch: Architecture): string | undefined {
   if (head[0] === 0x23 && head[1] === 0x21) return undefined;
   const isElf = head[0] === 0x7f && head[1] === 0x45 && head[2] === 0x4c && head[3] === 0x46;

@@ -82,7 +82,7 @@ export function markedProcesses(name: string, value: string): ProcessInfo[] {
       const environment = `\0${Deno.readTextFileSync(`/proc/${pid}/environ`)}`;
       return environment.includes(wanted) ? processInfo(pid) : null;
     } catch {
-      // It has exited, or belongs to another user.
+      // The process has exited, or belongs to another user.
       return null;
     }
   }).filter((info): info is ProcessInfo => info !== null && !info.ended);
@@ -126,13 +126,16 @@ interface TerminationTarget {
   readonly mark: { readonly name: string; readonly value: string };
   /** The time between SIGTERM and SIGKILL. */
   readonly timeoutMs: number;
-  /** Reports the leader's exit sooner than polling would. */
+  /** Resolves when the process group's leader exits, which polling would notice only later. */
   readonly leaderExited?: Promise<unknown> | undefined;
-  /** Stops waiting, and leaves any remaining processes running. */
+  /** Aborting this signal ends the wait, and leaves any remaining processes running. */
   readonly signal: AbortSignal;
 }
 
-/** Polling slows down: most agents exit at once, but some drain for a minute. */
+/**
+ * Longest interval between checks for the agent's exit, in ms. The interval grows, because most agents exit at once but
+ * some take a minute to finish their work.
+ */
 const POLL_MAX_MS = 10 * PROCESS_POLL_MS;
 
 /** The group's live members; none if the leader's pid has been reused. */
@@ -165,7 +168,10 @@ async function untilGone(
   }
 }
 
-/** Waits until nothing is left, new processes included. */
+/**
+ * Waits until none of the agent's processes is left, including any that start meanwhile. Returns false if the deadline
+ * passes or the signal aborts first.
+ */
 async function untilEmpty(target: TerminationTarget, endMs: number, clock: Clock): Promise<boolean> {
   for (;;) {
     const living = livingProcesses(target);

@@ -17,7 +17,7 @@ export const OUTPUT_GRACE_MS = 500;
 
 interface RunBounds {
   readonly timeoutMs: number;
-  /** Bytes of standard output and standard error together. */
+  /** The limit on the combined size of stdout and stderr, in bytes. */
   readonly maxOutputBytes: number;
   readonly clock: Clock;
   readonly signal: AbortSignal;
@@ -25,7 +25,7 @@ interface RunBounds {
   readonly mark?: { readonly name: string; readonly value: string };
 }
 
-/** What cut a run short. The first one reached counts. */
+/** Why a command was cut short. If there are several reasons, the first to occur counts. */
 type Limit = "timeout" | "output" | "canceled";
 
 /** How a run ended, with what it printed until then. */
@@ -89,7 +89,11 @@ function killRemaining(groupId: number, mark: RunBounds["mark"]): void {
   for (const { pid } of markedProcesses(name, value)) sendSignal(pid, "SIGKILL");
 }
 
-/** @throws the runtime's error if the command cannot be started */
+/**
+ * Runs a command with limits on its time and output.
+ *
+ * @throws the runtime's error if the command cannot be started
+ */
 export async function runBounded(command: AgentCommand, bounds: RunBounds): Promise<RunOutcome> {
   const { clock, timeoutMs, maxOutputBytes, signal, mark } = bounds;
   const startMs = clock.monotonicMs();
@@ -149,7 +153,7 @@ export function outputLines(output: Uint8Array, linesMax = Number.MAX_SAFE_INTEG
     .slice(-linesMax).map((line) => bounded(line, POST_MORTEM_LINE_MAX_CHARS));
 }
 
-/** The lines that are kept for a post-mortem. */
+/** Returns the last lines of a process's output, to include in a failure report (post-mortem). */
 export function lastLines(output: Uint8Array): string[] {
   return outputLines(output, POST_MORTEM_LINES_MAX);
 }

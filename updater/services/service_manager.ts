@@ -40,7 +40,7 @@ export function serviceTimes(bounds: ServiceBounds = {}): ServiceTimes {
   };
 }
 
-/** Only `failed` is a verdict on the process. */
+/** The result of starting the agent. Only `failed` means that the agent's process failed. */
 export type StartOutcome =
   | { readonly kind: "ready"; readonly invocationId?: string }
   | {
@@ -70,7 +70,7 @@ export type StartOutcome =
     readonly message: string;
   };
 
-/** Stopped means inactive or failed, with no process left. */
+/** The result of stopping the agent. `stopped` means that its service is inactive or failed, with no process left. */
 export type StopOutcome =
   | { readonly kind: "stopped" }
   | { readonly kind: "not-stopped"; readonly message: string }
@@ -105,7 +105,7 @@ export interface ServiceManager {
 
 /** A service manager with hooks for the updater's startup and shutdown. */
 export interface ManagedService extends ServiceManager {
-  /** Starts the agent if nothing else does so at boot. */
+  /** Starts the agent at boot, unless the service manager does so by itself, as systemd does. */
   ensureRunning(): void;
   /** Leaves the agent running. A start or stop in progress resolves as neither a success nor a failure of the agent. */
   close(): Promise<void>;

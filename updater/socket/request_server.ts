@@ -30,7 +30,10 @@ export const UNIX_SOCKET_PATH_MAX_BYTES = 107;
 export type ResponseDocument = Readonly<Record<string, unknown>>;
 
 interface RequestServerOptions extends UnixSocketPlace {
-  /** Must bound its own time. The signal aborts when the server stops; a prompt answer is still sent. */
+  /**
+   * Handles one request, and must enforce its own timeout. The signal aborts when the server stops, but an answer that
+   * follows promptly is still sent.
+   */
   readonly answer: (bytes: Uint8Array, signal: AbortSignal) => Promise<ResponseDocument>;
   readonly refuse: (code: UpdaterErrorCode, message: string) => ResponseDocument;
   readonly log: Logger;
@@ -144,7 +147,7 @@ class Server {
   }
 }
 
-/** Ends with a newline, for people who use `socat`. */
+/** Encodes a response as JSON. It ends with a newline, for people who use `socat`. */
 function encode(response: ResponseDocument): Uint8Array {
   return new TextEncoder().encode(`${JSON.stringify(response)}\n`);
 }
@@ -184,7 +187,10 @@ function cannotListen(path: string, problem: string, cause?: unknown): FleetErro
   return new FleetError(`Cannot listen on ${path}: ${problem}`, { code: "E_SOCKET", cause });
 }
 
-/** The caller holds the updater's lock, so an existing socket is stale. Any other kind of file is left alone. */
+/**
+ * Deletes a leftover socket. It must be stale, because the caller holds the updater's lock. Throws if the path is any
+ * other kind of file.
+ */
 function removeStaleSocket(path: string): void {
   let info: Deno.FileInfo;
   try {
@@ -197,7 +203,10 @@ function removeStaleSocket(path: string): void {
   Deno.removeSync(path);
 }
 
-/** Sets the mode through the umask, so that the socket is never more open than intended. */
+/**
+ * Creates a Unix socket and listens on it. The mode is set through the umask, so that the socket's permissions are
+ * never wider than intended.
+ */
 function listenUnix({ path, mode, gid }: UnixSocketPlace): Deno.UnixListener {
   const sizeBytes = new TextEncoder().encode(path).byteLength;
   if (sizeBytes > UNIX_SOCKET_PATH_MAX_BYTES) {
@@ -229,7 +238,7 @@ type ReadOutcome =
   | { readonly kind: "stopping" };
 
 interface ReadBounds {
-  /** From connect to half-close. */
+  /** How long the client has to send its whole request and half-close the connection, in ms. */
   readonly timeoutMs: number;
   readonly maxBytes: number;
   readonly clock: Clock;
@@ -238,7 +247,10 @@ interface ReadBounds {
 
 const LATE = "E_REQUEST_TIMEOUT";
 
-/** Reads until the client half-closes. After `late` or `stopping`, a read is pending until the connection closes. */
+/**
+ * Reads a request, which ends when the client half-closes. If the outcome is `late` or `stopping`, a read remains
+ * pending until the connection closes.
+ */
 export async function readRequest(conn: ByteReader, bounds: ReadBounds): Promise<ReadOutcome> {
   const { timeoutMs, maxBytes, clock, signal } = bounds;
   try {

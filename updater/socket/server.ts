@@ -62,11 +62,11 @@ export interface UpdaterHandlers {
   ): Promise<UpdaterResponse>;
   /** Aborts the attempt if it is still downloading its binary. Otherwise does nothing. */
   withdraw(attemptId: string): void;
-  /** Answers as soon as the attempt is durable. */
+  /** Starts a system upgrade, and answers as soon as the attempt is recorded on disk. */
   systemUpgrade(attempt: SystemUpgradeAttempt, document: unknown): Promise<UpdaterResponse>;
 }
 
-/** Lowered timeouts. */
+/** Overrides that shorten the socket's default timeouts. */
 export interface SocketBounds {
   readonly readTimeoutMs?: number | undefined;
   readonly statusTimeoutMs?: number;
@@ -201,7 +201,7 @@ function refusal(code: UpdaterErrorCode, message: string, field?: string): Updat
   return { ok: false, error: refuse(code, message.toWellFormed(), RETRYABLE[code] ?? "policy", field) };
 }
 
-/** A field name comes from the client and may contain anything. */
+/** Makes a field name safe to show in an error. The name comes from the client, and could contain anything. */
 function shownField(field: string | undefined): string | undefined {
   return field === undefined ? undefined : bounded(field.replaceAll(/\p{Cc}/gu, "?"), SHORT_TEXT_MAX_CHARS);
 }

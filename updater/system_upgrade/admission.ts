@@ -69,7 +69,7 @@ function checkTimes(
 ): Refused | undefined {
   const createdAtMs = Date.parse(createdAt);
   const expiresAtMs = Date.parse(expiresAt);
-  // An entry is kept until its attempt expires, so the expiry must be bounded.
+  // The ledger remembers each attempt until it expires, so refuse an expiry that is too far off.
   if (expiresAtMs - createdAtMs > TASK_DEADLINE_MAX_S * 1_000) {
     const message = `expiresAt is more than ${TASK_DEADLINE_MAX_S} s after createdAt`;
     return refuseForGood("E_REQUEST_INVALID", message, "expiresAt");
@@ -94,7 +94,7 @@ function checkCapacity({ entries, clockMs }: Ledger, nowMs: number): Refused | u
   return refuseForNow("E_LEDGER_FULL", `${kept} attempts have not expired yet; the limit is ${LEDGER_ENTRIES_MAX}`);
 }
 
-/** Times in ms since the epoch. */
+/** The times needed to check the device's clock and an attempt's expiry, in ms since the epoch. */
 interface ClockFacts {
   readonly nowMs: number;
   /** The latest time at which an attempt was accepted. */
@@ -122,7 +122,10 @@ export function clockProblem({ nowMs, ledgerClockMs, createdAtMs }: ClockFacts):
   return undefined;
 }
 
-/** Also uses the ledger's clock, so that setting the device's clock back cannot revive an expired attempt. */
+/**
+ * Whether an attempt has expired, either by the device's clock or by the latest time recorded in the ledger. Setting
+ * the device's clock back therefore cannot revive an expired attempt.
+ */
 export function hasExpired(expiresAtMs: number, { nowMs, ledgerClockMs }: ClockFacts): boolean {
   return expiresAtMs <= Math.max(nowMs, ledgerClockMs);
 }

@@ -5,7 +5,10 @@
  */
 import { successfulOutput, SYSTEM_TOOL_TIMEOUT_MS, type SystemTool } from "../services/systemd/system_tool.ts";
 
-/** dpkg holds the first while it runs. A frontend such as apt holds the second also between its runs of dpkg. */
+/**
+ * The paths of dpkg's two locks. dpkg holds `lock` while it runs. A frontend such as apt holds `lock-frontend`, even
+ * between its runs of dpkg.
+ */
 const DPKG_LOCKS = ["/var/lib/dpkg/lock", "/var/lib/dpkg/lock-frontend"];
 
 /**
@@ -31,6 +34,8 @@ for my $path (@ARGV) {
 }`;
 
 /**
+ * Finds the process that holds one of dpkg's locks.
+ *
  * @returns the holder, such as `dpkg (pid 812)`. Undefined if there is none, or if the kernel cannot be asked: a
  * damaged system must still be able to reboot
  */

@@ -101,7 +101,10 @@ export class LinuxHost implements UpgradeHost {
     }
   }
 
-  /** What a shutdown would interrupt now. */
+  /**
+   * Says why the device should not shut down now, if there is a reason: an inhibitor, or a process that holds dpkg's
+   * lock.
+   */
   async #findShutdownObstacle(signal: AbortSignal): Promise<string | undefined> {
     const [inhibitor] = parseInhibitors(await this.#askLogind("call", "ListInhibitors", signal));
     if (inhibitor !== undefined) return `inhibited by ${inhibitor}`;
@@ -134,14 +137,14 @@ export class LinuxHost implements UpgradeHost {
     return await this.#askLogind("get-property", "PreparingForShutdown", signal) === "b true";
   }
 
-  /** Returns an empty string if logind is not running. */
+  /** Queries logind with `busctl`, and returns the output. It is empty if logind is not running. */
   async #askLogind(verb: "call" | "get-property", member: string, signal: AbortSignal): Promise<string> {
     const run = await this.#options.tool("busctl", [verb, ...LOGIND, member], SYSTEM_TOOL_TIMEOUT_MS, signal);
     signal.throwIfAborted();
     return new TextDecoder().decode(run.stdout).trim();
   }
 
-  /** The shutdown normally ends this process first. One that hangs is reported as a failure. */
+  /** Waits for the shutdown to end this process. If the shutdown hangs instead, returns a failure. */
   async #waitToBeStopped(signal: AbortSignal): Promise<StepResult> {
     const { clock, log } = this.#options;
     log.info("the reboot is under way");
@@ -156,7 +159,10 @@ const HEADER_WORDS = 2;
 /** busctl prints six fields for each inhibitor: what, who, why, mode, uid and pid. */
 const INHIBITOR_WORDS = 6;
 
-/** Scans in linear time, because any program can register an inhibitor with text of any length. */
+/**
+ * Finds the end of the word, possibly quoted, that begins at `start` in busctl's output. It takes linear time, because
+ * any program can register an inhibitor with text of any length.
+ */
 function endOfWord(output: string, start: number): number {
   let index = start;
   if (output[index] === '"') {

@@ -77,9 +77,10 @@ export async function executeStep(
   signal: AbortSignal,
 ): Promise<SystemEvent> {
   const event = await runEffect(context, effect, signal);
-  // The run goes on after packages have failed to configure.
+  // Try to release the boot fallback only if the run has failed. A run continues after `ConfigurePending` fails.
   if (event.kind !== "StepFailed" || effect.kind === "ConfigurePending") return event;
-  // A device that is shutting down may still be running dpkg, and has no time left to write to the boot partition.
+  // Leave the boot fallback alone during a shutdown. dpkg may still be running, and there is no time left to write to
+  // the boot partition.
   if (event.failure.reason === "Interrupted") return event;
   try {
     return { ...event, fallback: { active: await keepsFallback(context, signal) } };
@@ -90,8 +91,8 @@ export async function executeStep(
 }
 
 /**
- * Releases the fallback of a failed run if the kernels are complete, so that one broken package cannot keep the device
- * on its old kernel.
+ * Whether the boot fallback must stay active after a failed upgrade. If the kernels are fully installed, this releases
+ * the fallback, so that one broken package cannot keep the device on its old kernel.
  */
 async function keepsFallback({ packages, fallback }: StepContext, signal: AbortSignal): Promise<boolean> {
   if (!await fallback.isActive()) return false;
@@ -140,8 +141,8 @@ async function checkHost(context: StepContext, attemptId: string, signal: AbortS
   if (await mustRemoveSpareKernel(context)) await packages.removeOldKernels(attemptId, signal, { includesSpare: true });
   const problem = spaceProblem(await host.spaces());
   if (problem !== undefined) return failureEvent("DiskFull", problem);
-  // Someone may have finished the packages by hand. If the fallback is still active, the run must continue anyway, to
-  // release it.
+  // Report pending work if the boot fallback is active, even if no package is unfinished. Someone may have finished the
+  // packages by hand, and the run must continue in order to release the fallback.
   if (unfinished.length === 0 && !isOnFallback) return { kind: "HostChecked", pending: false };
   return { kind: "HostChecked", pending: true, fallback: await fallback.activate(signal) };
 }
@@ -173,7 +174,7 @@ async function simulate(
   let result = await packages.simulate(signal, effect);
   if (result.ok && await mustRemoveSpareKernel(context, loadOf(result.value))) {
     await packages.removeOldKernels(effect.attemptId, signal, { includesSpare: true });
-    // The first plan may have included an upgrade of the kernel that is now gone.
+    // Simulate again, because the first plan may have included an upgrade of the kernel that was just removed.
     result = await packages.simulate(signal, effect);
   }
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
@@ -243,7 +244,10 @@ function failureEvent(reason: FailureReason, error: string): SystemEvent {
   return { kind: "StepFailed", failure: upgradeFailure(reason, error) };
 }
 
-/** Drops names that the ledger's decoder would reject, whatever apt printed. */
+/**
+ * Summarizes a list of packages as a count and the first few names. It drops any name from apt that the ledger's
+ * decoder would reject.
+ */
 function group(names: readonly string[], count = names.length): PackageGroup {
   return { count, names: names.filter((name) => accepts(packageName, name)).slice(0, PACKAGES_NAMED_MAX) };
 }

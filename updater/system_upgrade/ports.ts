@@ -1,5 +1,5 @@
 /**
- * The ports of a system upgrade: the package manager, the host and the boot fallback.
+ * The interfaces that a system upgrade depends on: the package manager, the host and the boot fallback.
  *
  * @module
  */
@@ -7,7 +7,10 @@ import type { UpgradeFailure } from "../../contracts/updater/ledger.ts";
 import type { Space } from "./space_rule.ts";
 import type { UpgradePlan } from "./upgrade_plan.ts";
 
-/** The adapter chooses a failure's reason, because only the adapter reads the output of other programs. */
+/**
+ * The result of one step of a system upgrade. The adapter that ran the step chooses the reason for a failure, because
+ * only it reads the output of other programs.
+ */
 export type StepResult<T = unknown> =
   | { readonly ok: true; readonly value: T }
   | { readonly ok: false; readonly failure: UpgradeFailure };
@@ -19,7 +22,7 @@ export interface PackageState {
   readonly readOnly: readonly string[];
 }
 
-/** What a refresh has found wrong with the device's sources. It has no members if all is well. */
+/** The problems with the device's apt sources that a refresh of the package index has found. Empty if all is well. */
 export interface SourceProblems {
   /** The name and problem of each skipped source. */
   readonly skippedSources?: readonly string[];
@@ -51,15 +54,15 @@ export interface KernelScope {
 }
 
 export interface PackageChange extends UpgradeScope {
-  /** Names the unit in which packages are changed. */
+  /** The upgrade attempt's id. It is part of the name of the systemd unit that changes the packages. */
   readonly attemptId: string;
   /** Whether packages may be removed. */
   readonly mayRemove: boolean;
 }
 
 /**
- * Every step has its own timeout and runs outside the updater's unit, so neither the updater's sandbox nor its exit
- * affects it.
+ * The package operations of a system upgrade. Every step has its own timeout and runs outside the updater's unit, so
+ * neither the updater's sandbox nor its exit affects the step.
  *
  * {@link configure} and {@link upgrade} change packages. Each starts at most once per attempt and boot, outlives the
  * updater and stores its result durably; a call after a restart waits for the change in progress. An aborted signal
@@ -106,9 +109,10 @@ export interface FallbackState {
 }
 
 /**
- * Keeps the present kernel bootable while packages overwrite the boot files in place. It does nothing on other devices.
+ * Keeps the current kernel bootable while packages overwrite the boot files in place, as they do on a Raspberry Pi. It
+ * does nothing on other devices.
  *
- * Every call can be interrupted and repeated. It rejects with `E_FS_*` if the boot partition fails, and with
+ * Every call can be interrupted and repeated. A call rejects with `E_FS_*` if the boot partition fails, and with
  * `E_FS_EINTR` if a shutdown stops it.
  */
 export interface BootFallback {
@@ -144,5 +148,5 @@ export interface UnitCommandRun extends CommandEnd {
   readonly succeeded: boolean;
 }
 
-/** Rejects only if the signal aborts. */
+/** Runs a command in a transient systemd unit. Rejects only if the signal aborts. */
 export type UnitCommand = (words: CommandWords, timeoutMs: number, signal: AbortSignal) => Promise<UnitCommandRun>;

@@ -47,7 +47,7 @@ export interface UpgradeLoad {
 interface SpaceReserves {
   readonly rootBytes: number;
   readonly varBytes: number;
-  /** For a boot partition with no recognizable kernel to measure. */
+  /** The bytes to leave free on a boot partition that has no recognizable kernel to measure. */
   readonly bootBytes: number;
 }
 

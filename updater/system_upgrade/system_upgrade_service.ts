@@ -1,6 +1,6 @@
 /**
- * System upgrades as the rest of the updater sees them. A request is answered as soon as its attempt is durable,
- * because the attempt ends with a reboot.
+ * The service through which the rest of the updater runs system upgrades. It answers a request as soon as the attempt
+ * is recorded on disk. It cannot wait for the end, because the attempt ends with a reboot.
  *
  * @module
  */
@@ -107,7 +107,7 @@ export class SystemUpgradeService implements SystemUpgrades {
       await this.#machine.dispatch({ kind: "AttemptAccepted", attempt, digest, ...boot });
     } catch (error) {
       if (isFleetError(error) && error.retry === "fatal") {
-        // The attempt may or may not be on disk. Only a restart can find out.
+        // After a fatal write error, the attempt may or may not be on disk. Only a restart of the updater can find out.
         onFatal(error);
         throw error;
       }
@@ -142,7 +142,7 @@ export class SystemUpgradeService implements SystemUpgrades {
   }
 }
 
-/** Reports no capability and refuses every request. */
+/** Returns a stand-in for the system upgrade service, which reports no capabilities and refuses every request. */
 function disabledSystemUpgrades(refusal: UpdaterRefusal, ledgerProblem?: string): SystemUpgrades {
   const doNothing = () => Promise.resolve();
   return {
@@ -171,8 +171,8 @@ interface OpenOptions extends Omit<ServiceOptions, "record" | "store" | "context
 }
 
 /**
- * Opens the ledger and recovers. A corrupt or unwritable ledger disables system upgrades and nothing else: it must not
- * cost the device its agent.
+ * Opens the ledger (the record of system upgrades), and recovers any interrupted run. A corrupt or unwritable ledger
+ * disables only system upgrades, because it must not leave the device without its agent.
  */
 export async function openSystemUpgrades(options: OpenOptions): Promise<SystemUpgrades> {
   const { fs, paths, log, context, boot } = options;

@@ -1,12 +1,12 @@
 /**
- * The events, effects and transition table of a system upgrade. Pure and total: a state ignores an event that it has no
- * row for. Each state has one effect, which runs on entry and again after the updater restarts.
+ * The events, effects and transition table of a system upgrade. The code is pure. A state ignores any event for which
+ * it has no row. Each state has one effect, which runs on entry and again after the updater restarts.
  *
  * The table is rendered to `tests/golden/system_upgrade_transitions.txt`, so that a change of behaviour shows in
  * review.
  *
- * Leftover packages are configured before the index is refreshed, so that a run repairs even a device that cannot reach
- * its mirror.
+ * Packages that an earlier run left unconfigured are configured before the package index is refreshed. A run therefore
+ * repairs even a device that cannot reach its mirror.
  *
  * @module
  */
@@ -51,7 +51,7 @@ export type SystemEvent =
   | { readonly kind: "HostChecked"; readonly pending: boolean; readonly fallback?: FallbackState }
   | { readonly kind: "PendingConfigured" }
   | { readonly kind: "IndexRefreshed" } & SourceProblems
-  /** What the upgrade would do. It removes no protected package. */
+  /** The simulation succeeded, and removes no protected package. The fields say what the upgrade would do. */
   | {
     readonly kind: "UpgradeSimulated";
     readonly upgraded: PackageGroup;
@@ -207,7 +207,8 @@ function stateOf(
 export function upgradeTransition(ledger: Ledger, event: Timed<SystemEvent>): SystemOutcome {
   const { run, entries } = ledger;
   if (event.kind === "AttemptAccepted") {
-    // Admission has already checked this; the table does not rely on it.
+    // The updater has already checked that the attempt is new and that no system upgrade is running. Check again, so
+    // that the table does not depend on that.
     const { attemptId } = event.attempt;
     const hasRun = run?.attempt.attemptId === attemptId || entries.some((entry) => entry.attemptId === attemptId);
     return hasRun || isUpgrading(ledger) ? { record: ledger } : enter(beginRun(ledger, event));
@@ -218,8 +219,8 @@ export function upgradeTransition(ledger: Ledger, event: Timed<SystemEvent>): Sy
 }
 
 /**
- * How a starting updater continues from the ledger. In the same boot, a run resumes. In a later boot, it has finished
- * if it reached `rebooting`, and was interrupted otherwise.
+ * Decides what a starting updater does with the system upgrade in the ledger. In the same boot, the upgrade resumes. In
+ * a later boot, it has finished if it reached `rebooting`, and was interrupted otherwise.
  */
 export function recoverRun(ledger: Ledger, { bootId, kernel }: BootFacts, atMs: number): SystemOutcome {
   const { run } = ledger;
@@ -264,13 +265,13 @@ function changesPackages({ upgraded, installed, removed }: SystemUpgradeSummary)
   return [upgraded, installed, removed].some((group) => group !== undefined && group.count > 0);
 }
 
-/** Clears the owed reboot once the boot id has changed, no matter who rebooted the device. */
+/** Clears the ledger's note that a reboot is due, once the boot id has changed. It does not matter who rebooted. */
 function clearOwedReboot(ledger: Ledger, bootId: string): Ledger {
   const { rebootOwedBootId, ...cleared } = ledger;
   return rebootOwedBootId === undefined || rebootOwedBootId === bootId ? ledger : cleared;
 }
 
-/** Starts a run. Once this ledger is durable, the attempt never starts again. */
+/** Returns the ledger with a new run for this attempt. Once that ledger is on disk, the attempt never starts again. */
 export function beginRun(ledger: Ledger, event: Timed<Extract<SystemEvent, { kind: "AttemptAccepted" }>>): Ledger {
   const at = new Date(event.atMs).toISOString();
   const clockMs = Math.max(ledger.clockMs, event.atMs);
@@ -322,6 +323,6 @@ function withEntry(entries: readonly LedgerEntry[], run: LedgerRun): LedgerEntry
   const { attempt: { attemptId, expiresAt }, digest: attemptDigest, phase, startedAt, updatedAt: at } = run;
   const reason = reasonOfRun(run) ?? "Internal";
   const others = entries.filter((entry) => entry.attemptId !== attemptId);
-  // Admission has left room for one more entry.
+  // The updater accepts an attempt only if the ledger has room for its entry.
   return [...others, { attemptId, attemptDigest, phase, reason, startedAt, at, expiresAt }].slice(-LEDGER_ENTRIES_MAX);
 }

@@ -112,7 +112,7 @@ export const PROTECTED_REGEXP: string = `^(${
   Object.values(PROTECTED).flat().map((pattern) => pattern.replaceAll(".", "[.]").replace("*", ".*")).join("|")
 })$`;
 
-/** `name` must not include an architecture. */
+/** Whether an upgrade must never remove this package. `name` must not include an architecture. */
 export function isProtected(name: string): boolean {
   return new RegExp(PROTECTED_REGEXP).test(name);
 }
@@ -138,10 +138,10 @@ interface InstalledKernels {
   /** Release of the running kernel. */
   readonly running: string;
   readonly packages: readonly {
-    /** Includes the architecture if it is foreign. */
+    /** The package's name. It includes the architecture if that is not the native one. */
     readonly name: string;
     readonly version: string;
-    /** Whether its removal was interrupted. */
+    /** Whether the package's removal was interrupted. */
     readonly leaving: boolean;
   }[];
 }

@@ -15,13 +15,13 @@ import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { Mutex } from "../../../lib/mutex.ts";
 
-/** Size at which the process adapter trims the agent's output, in bytes. */
+/** The size above which the agent's output file is trimmed, in bytes. */
 export const AGENT_OUTPUT_MAX_BYTES = 4 * 1_024 * 1_024;
 /** Bytes of agent output kept after trimming. */
 export const AGENT_OUTPUT_KEPT_BYTES = 64 * 1_024;
 /** Bytes searched for the last lines of output: enough for 20 lines in any alphabet. */
 export const OUTPUT_TAIL_BYTES = 32 * 1_024;
-/** Maximum size of the process adapter's record of the agent's process, in bytes. */
+/** Maximum size of the file that identifies the running agent process, in bytes. */
 export const PROCESS_RECORD_MAX_BYTES = 4 * 1_024;
 
 const RECORD_MODE = 0o600;
@@ -33,12 +33,12 @@ const processRecord = object({
   /** Start time in clock ticks since boot, which detects a reused pid. */
   startTicks: integer(0),
   invocationId: shortText,
-  /** Whether it had sent READY. */
+  /** Whether the agent had sent READY when this record was written. */
   ready: flag,
 });
 export type ProcessRecord = Decoded<typeof processRecord>;
 
-/** Writes happen in the order of the calls. No method throws. */
+/** The file that identifies the running agent process. Writes happen in the order of the calls. No method throws. */
 export class ProcessRecordFile {
   readonly #fs: FileSystem;
   readonly #path: string;
@@ -51,7 +51,7 @@ export class ProcessRecordFile {
     this.#log = log;
   }
 
-  /** Null if the record is missing or unusable. */
+  /** Reads the record of the agent's process. Returns null if it is missing or unusable. */
   async load(): Promise<ProcessRecord | null> {
     try {
       const bytes = await this.#fs.readFile(this.#path, PROCESS_RECORD_MAX_BYTES);
@@ -62,7 +62,10 @@ export class ProcessRecordFile {
     }
   }
 
-  /** Only logs a failure: a full disk must not keep the agent from running. */
+  /**
+   * Writes the record in the background. A failure is only logged, because a full disk must not keep the agent from
+   * running.
+   */
   save(record: ProcessRecord): void {
     const bytes = new TextEncoder().encode(`${JSON.stringify(record)}\n`);
     this.#enqueueWrite("written", () => replaceFile(this.#fs, this.#path, bytes, { mode: RECORD_MODE }));
@@ -123,7 +126,7 @@ export class AgentOutput {
       // There is no file before the first start. Any other problem makes the open below fail.
     }
     try {
-      // Exclusive, so that we never write through a planted symlink.
+      // Fail if the path exists (`x`), so that we never write through a planted symlink.
       return openSync(this.#path, "ax", OUTPUT_MODE);
     } catch {
       return null;
@@ -149,7 +152,7 @@ export class AgentOutput {
     try {
       if (statSync(this.#path).size <= AGENT_OUTPUT_MAX_BYTES) return;
       const kept = this.tail(AGENT_OUTPUT_KEPT_BYTES);
-      // The agent's descriptor appends, so it continues at the new end.
+      // The agent has the file open in append mode, so its output continues at the new end after truncation.
       truncateSync(this.#path, 0);
       writeFileSync(this.#path, kept, { flag: "a" });
     } catch {

@@ -19,10 +19,12 @@ export interface ProcessExit {
   readonly signal?: string;
 }
 
-/** Always the leader of its process group. */
+/** An agent process. It is always the leader of its process group. */
 export interface AgentProcess extends ProcessIdentity {
   readonly exited: Promise<ProcessExit>;
-  /** Absent for an adopted process, which init reaps. */
+  /**
+   * Resolves when the process has been reaped. Absent for a process that an earlier updater started, which init reaps.
+   */
   readonly reaped?: Promise<unknown>;
   /** Stops watching the process and leaves it running. */
   release(): void;
@@ -31,7 +33,11 @@ export interface AgentProcess extends ProcessIdentity {
 export class SpawnError extends Error {
   override readonly name = "SpawnError";
 
-  /** @param resources Whether the machine lacks resources, which says nothing about the program */
+  /**
+   * Creates the error for a process that could not be started.
+   *
+   * @param resources Whether the machine lacks resources, which says nothing about the program
+   */
   constructor(message: string, readonly resources: boolean) {
     super(message);
   }
@@ -72,7 +78,7 @@ export function spawnAgent(command: AgentCommand, output: number | null): Promis
       child.on("exit", (code, signal) => ended(signal === null ? { exitCode: code ?? 0 } : { signal }));
     });
     const { pid } = child;
-    // Without a pid the error event follows.
+    // A missing pid means that the spawn failed. The `error` event reports that later.
     if (pid === undefined) return;
     const startTicks = processInfo(pid)?.startTicks ?? 0;
     resolve({ pid, startTicks, exited, reaped: exited, release: () => release(child) });
@@ -97,7 +103,7 @@ export function adoptAgent(identity: ProcessIdentity, clock: Clock): AgentProces
     while (isAlive(identity)) await clock.sleep(ADOPTED_POLL_MS, watching.signal);
     return {};
   })();
-  // Rejects after `release()`, when nobody is waiting.
+  // `release()` makes `exited` reject. Ignore that, because nobody is waiting for the exit by then.
   exited.catch(() => {});
   return { pid, startTicks, exited, release: () => watching.abort() };
 }
@@ -106,7 +112,7 @@ export function adoptAgent(identity: ProcessIdentity, clock: Clock): AgentProces
 export class AgentRun {
   readonly process: AgentProcess;
   readonly invocationId: string;
-  /** Monotonic, in ms. */
+  /** When this run of the agent started, in ms on the monotonic clock. */
   readonly startedMs: number;
   readonly #ready = Promise.withResolvers<void>();
   #isReady: boolean;
@@ -126,12 +132,12 @@ export class AgentRun {
     return this.#isReady;
   }
 
-  /** Resolves when it has sent READY. */
+  /** Resolves when the agent has sent READY. */
   get ready(): Promise<void> {
     return this.#ready.promise;
   }
 
-  /** Its last `STATUS=`. */
+  /** The text of the agent's last `STATUS=` notification. */
   get statusText(): string | undefined {
     return this.#statusText;
   }

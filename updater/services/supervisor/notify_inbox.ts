@@ -47,7 +47,11 @@ export class NotifyInbox {
   readonly #reading: Promise<void>;
   #receiver: NotifyReceiver;
 
-  /** @throws {FleetError} `E_NOTIFY_*` if the socket cannot be created */
+  /**
+   * Creates the notify socket and starts reading from it.
+   *
+   * @throws {FleetError} `E_NOTIFY_*` if the socket cannot be created
+   */
   constructor(options: NotifyInboxOptions) {
     this.#options = options;
     this.#receiver = this.#listen();
@@ -68,7 +72,7 @@ export class NotifyInbox {
         await seen;
       }, { clock, signal: this.#closing.signal });
     } catch {
-      // Best effort.
+      // Flushing is best effort, so ignore a timeout or other failure.
     } finally {
       this.#barriers.delete(marker);
     }

@@ -79,7 +79,7 @@ class ProcessServiceAdapter implements ProcessService {
   /** How often this updater process has started the agent, for the agent's vitals. */
   #starts = 0;
   #stopping: Promise<StopOutcome> | null = null;
-  /** Whether the last stop had to kill. */
+  /** Whether the last stop of the agent needed SIGKILL. */
   #failed = false;
 
   constructor(options: ProcessServiceOptions) {
@@ -225,7 +225,10 @@ class ProcessServiceAdapter implements ProcessService {
     this.#record.save({ schema: 1, bootId, pid, startTicks, invocationId, ready: isReady });
   }
 
-  /** Terminates what is left of a run, and every process that has the agent's `NOTIFY_SOCKET`. */
+  /**
+   * Terminates the remaining processes of an agent run, and every process that has the agent's `NOTIFY_SOCKET` in its
+   * environment.
+   */
   #clear(run: AgentRun | null): Promise<Termination> {
     return terminate({
       mark: { name: "NOTIFY_SOCKET", value: this.#options.paths.notifySocket },
@@ -277,7 +280,10 @@ class ProcessServiceAdapter implements ProcessService {
   }
 }
 
-/** Resolves the link once, so that changing it cannot mix two binaries in one start. */
+/**
+ * Resolves the agent's symlink to a binary. Do this once per start, so that a change to the symlink cannot mix two
+ * binaries in one start.
+ */
 function selectedProgram(link: string): string {
   try {
     return Deno.realPathSync(link);

@@ -50,7 +50,11 @@ export class Supervision {
   /** Resolves when supervision has ended; the agent may still be running. */
   readonly done: Promise<void>;
 
-  /** Starts at once. @param adopted A ready agent that an earlier updater started */
+  /**
+   * Starts supervising the agent at once.
+   *
+   * @param adopted A ready agent that an earlier updater started
+   */
   constructor(context: SupervisionContext, adopted: AgentRun | null) {
     this.#context = context;
     this.#run = adopted;
@@ -77,7 +81,10 @@ export class Supervision {
     return this.#ending.signal;
   }
 
-  /** The outcome of the start in progress, or of the next one, which then skips the restart delay. */
+  /**
+   * Waits for the outcome of the agent's current start. If none is in progress, waits for the next start, which then
+   * skips the restart delay.
+   */
   nextOutcome(): Promise<StartOutcome> {
     const { promise, resolve } = Promise.withResolvers<StartOutcome>();
     this.#waiting.add(resolve);

@@ -76,7 +76,10 @@ interface StartFacts {
   readonly durationMs: number;
 }
 
-/** The caller fills in `lastLines` of a failed start. */
+/**
+ * Works out how a start of the agent ended, from the systemd job and the unit's state. If the start failed, the caller
+ * must fill in `lastLines`.
+ */
 export function startOutcomeOf({ job, unit, systemStopping, durationMs }: StartFacts): StartOutcome {
   const noVerdict = (why: "canceled" | "refused" | "bus-error" | "stopping", message: string): StartOutcome => ({
     kind: "no-verdict",
@@ -105,7 +108,7 @@ export function startOutcomeOf({ job, unit, systemStopping, durationMs }: StartF
 }
 
 function readyOf(unit: UnitProperties | null): StartOutcome {
-  // systemd also reports a skipped start as done.
+  // systemd reports a start job as done even if it skipped the start because of an unmet condition.
   if (unit !== null && unit.active === "inactive" && !unit.conditionMet) {
     return { kind: "no-verdict", why: "refused", message: "a condition of the unit is not met" };
   }

@@ -20,14 +20,14 @@ export const SYSTEM_TOOL_OUTPUT_MAX_BYTES = 1_024 * 1_024;
 
 export interface ToolRun {
   readonly end: "exit" | "late" | "abandoned" | "broken";
-  /** -1 unless `end` is `exit`. */
+  /** The tool's exit code, or -1 if `end` is not `exit`. */
   readonly exitCode: number;
   readonly stdout: Uint8Array;
-  /** Its stderr as one line, for messages. */
+  /** The tool's stderr as one line, for use in messages. */
   readonly message: string;
 }
 
-/** Never throws. */
+/** Runs one of the system's command-line tools with a timeout. Never throws. */
 export type SystemTool = (
   program: "systemctl" | "journalctl" | "systemd-run" | "busctl" | "/lib/systemd/systemd" | "perl",
   args: readonly string[],

@@ -87,7 +87,7 @@ class SystemdService implements ManagedService {
   async leaveRunning(): Promise<void> {
     await this.#track(this.#forgetFailures());
     const run = await this.#track(this.#systemctl(["start", "--no-block", this.unit]));
-    // Nothing retries this until the updater or the device restarts.
+    // Only log a failure. The start is not retried until the updater or the device restarts.
     if (run.exitCode !== 0) this.#log.warn("cannot queue a start of the agent", { problem: run.message });
   }
 
@@ -110,7 +110,9 @@ class SystemdService implements ManagedService {
     });
   }
 
-  /** Left to systemd: the unit is enabled, and whoever stopped it had a reason. */
+  /**
+   * Does nothing, because systemd starts the agent at boot. If the agent is stopped, whoever stopped it had a reason.
+   */
   ensureRunning(): void {}
 
   async close(): Promise<void> {
@@ -224,7 +226,7 @@ export function systemdService(options: SystemdServiceOptions): ManagedService {
 const UNIFIED = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
 const LEGACY = "/sys/fs/cgroup/systemd";
 
-/** Decodes `cgroup.events` of the unified hierarchy. */
+/** Whether a control group has processes, given the text of its `cgroup.events` file (unified hierarchy). */
 export function isPopulated(text: string): boolean {
   return /^populated 1$/m.test(text);
 }

@@ -29,7 +29,7 @@ import { EXIT_EXEC, isSetupExit, type UnitProperties } from "./unit_properties.t
 export const PROBE_UNIT = "fleet-agent-probe.service";
 
 interface TransientRunnerOptions {
-  /** The unit whose sandbox is copied. */
+  /** The systemd unit whose sandbox the self-test copies. Defaults to the agent's unit. */
   readonly unit?: string;
   readonly clock?: Clock;
   readonly tool?: SystemTool;
@@ -66,7 +66,7 @@ export function transientRunner(options: TransientRunnerOptions = {}): Candidate
 }
 
 function unitArguments(settings: readonly Setting[], timeoutMs: number): string[] {
-  // The unit times out by itself if the updater is killed.
+  // `RuntimeMaxSec` makes systemd end the self-test even if the updater has been killed.
   const lifecycle = ["Type=exec", "KillMode=control-group", `RuntimeMaxSec=${timeoutMs}ms`, "TimeoutStopSec=5s"];
   return [
     "--quiet",
@@ -119,7 +119,10 @@ type Specifiers = Readonly<Record<string, string>>;
 /** One setting, as `Name=value`. */
 type Setting = string;
 
-/** A trailing backslash continues a line; comments in between are skipped (systemd.syntax(7)). */
+/**
+ * Splits a unit file into lines, joining any line that ends in a backslash with the next. Comments are skipped, even
+ * between joined lines (systemd.syntax(7)).
+ */
 function logicalLines(text: string): string[] {
   const lines: string[] = [];
   let open = "";
@@ -136,7 +139,10 @@ function logicalLines(text: string): string[] {
   return open === "" ? lines : [...lines, open.trim()];
 }
 
-/** systemd expands specifiers in unit files, but not in the properties of a transient unit. */
+/**
+ * Expands the `%` specifiers in a setting, or returns null if one is unknown. systemd does this for unit files, but not
+ * for the properties of a transient unit.
+ */
 function expand(value: string, specifiers: Specifiers): string | null {
   let known = true;
   const expanded = value.replaceAll(/%(.)/g, (_, letter: string) => {

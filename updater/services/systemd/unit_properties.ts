@@ -30,7 +30,7 @@ export interface UnitProperties {
   readonly sub: string;
   /** How the last run ended: `success`, `exit-code`, `timeout` and so on. */
   readonly result: string;
-  /** 0 when there is none. */
+  /** The pid of the unit's main process, or 0 if there is none. */
   readonly mainPid: number;
   /** The main process of the last start, even if it has exited; 0 if there was none. */
   readonly execPid: number;
@@ -39,7 +39,7 @@ export interface UnitProperties {
   readonly execStatus: number;
   /** The last `STATUS=`; empty when there is none. */
   readonly statusText: string;
-  /** Empty when it never started. */
+  /** systemd's id for the unit's latest run. Empty if the unit has never started. */
   readonly invocationId: string;
   /** Automatic restarts since the last start by a job. */
   readonly restarts: number;
@@ -56,7 +56,7 @@ const ACTIVE_STATES: Readonly<Record<string, ActiveState>> = {
   activating: "activating",
   deactivating: "deactivating",
   inactive: "inactive",
-  // Its directories are being cleaned, so it is not running.
+  // In this state, systemd is cleaning the unit's directories, so the unit is not running.
   maintenance: "inactive",
   failed: "failed",
 };

@@ -30,7 +30,8 @@ const DPKG_FORCE = ["--force-confdef", "--force-confold"] as const;
 /** Options for every call: network timeouts, and settings that a site's apt.conf must not override. */
 const SETTINGS = [
   "APT::Get::Show-Versions=false",
-  // With either of these on, nothing would be upgraded and the audit would still pass.
+  // If either of the next two options were on, apt would upgrade nothing, yet the check of the packages afterwards
+  // would pass.
   "APT::Get::Download-Only=false",
   "APT::Get::Simulate=false",
   "APT::Color=0",
@@ -46,8 +47,8 @@ const SETTINGS = [
   "APT::Get::allow-remove-essential=false",
   "APT::Get::allow-change-held-packages=false",
   "APT::Get::force-yes=false",
-  // An interrupted run can upgrade only one of two packages that need matching versions, after which apt refuses to
-  // work without this. It has no effect on a healthy system.
+  // An interrupted run might upgrade just one of two packages that need matching versions. apt then refuses to work
+  // without `Fix-Broken`. The option has no effect on a healthy system.
   "APT::Get::Fix-Broken=true",
   // Remove only what the upgrade itself replaces.
   "APT::Get::AutomaticRemove=false",
@@ -66,7 +67,7 @@ const COMMON = ["-q=1", ...SETTINGS.flatMap((setting) => ["-o", setting])];
 
 const FORCE_OPTIONS: readonly string[] = DPKG_FORCE.flatMap((option) => ["-o", `Dpkg::Options::=${option}`]);
 
-/** apt itself waits for the locks of dpkg. */
+/** Returns the options that make apt wait for dpkg's locks. */
 function lockWait(seconds: number): string[] {
   return ["-o", `DPkg::Lock::Timeout=${seconds}`];
 }
@@ -149,9 +150,9 @@ export function policyCommand(names: readonly string[]): CommandWords {
 
 /** Which packages an upgrade covers. Its simulation, its download and the upgrade itself must agree on that. */
 export interface PackageSelection {
-  /** Additional packages to install. apt fails if any of them has no installation candidate. */
+  /** Whether to keep back every package whose upgrade would remove another. */
   readonly isPartial: boolean;
-  /** Packages to install as well. apt fails if it has no version of one to install. */
+  /** Additional packages to install. apt fails if any of them has no installation candidate. */
   readonly additions: readonly string[];
 }
 
@@ -159,7 +160,7 @@ const EVERYTHING: PackageSelection = { isPartial: false, additions: [] };
 
 function upgradeWords({ isPartial, additions }: PackageSelection): CommandWords {
   const packages = additions.map(native);
-  // Even a plain upgrade would remove a package to fix broken dependencies.
+  // `--no-remove` is needed because even `apt-get upgrade` would remove a package to fix broken dependencies.
   if (isPartial) return ["apt-get", "upgrade", "--with-new-pkgs", "--no-remove", ...packages, ...COMMON];
   return ["apt-get", "full-upgrade", ...packages, ...COMMON];
 }
@@ -192,7 +193,10 @@ export function downloadCommand(lockTimeoutS: number, selection = EVERYTHING): C
   return [...upgradeWords(selection), ...lockWait(lockTimeoutS), "--assume-yes", "--download-only"];
 }
 
-/** Prints the size and path of each file that apt has fetched into a folder, or begun to. Only root may see those. */
+/**
+ * Prints the size and path of each file that apt has fetched into a folder, including partial files, which only root
+ * can see.
+ */
 export function fetchedFilesCommand(folder: string): CommandWords {
   return ["sh", "-c", `exec find "$1" -maxdepth 2 -type f -printf '%s %P\\n'`, "find", folder];
 }

@@ -154,7 +154,7 @@ export class AptPackageManager implements PackageManager {
   async refresh(signal: AbortSignal): Promise<StepResult<SourceProblems>> {
     const result = await this.#fetch("refresh", refreshCommand(), this.#refreshTimeoutMs, signal);
     if (!result.ok) return result;
-    // Archives from unfinished runs must not pile up, but current ones are worth keeping.
+    // Delete outdated package archives, so that those from unfinished runs do not pile up. Keep current ones for reuse.
     await this.#clean("outdated", signal);
     const targets = await this.#options.command(indexFilesCommand(), APT_LOOK_TIMEOUT_MS, signal);
     return targets.succeeded && targets.stdout.trim() === "" ? done({ withoutSources: true }) : result;
@@ -230,7 +230,10 @@ export class AptPackageManager implements PackageManager {
     return { ...plan, kept, keptCount };
   }
 
-  /** Cached archives need no download, but still need space to unpack. */
+  /**
+   * Adds up the size of all package archives, and of those still to be downloaded. Cached archives need no download,
+   * but still need space to unpack.
+   */
   async #sizesOf(archives: readonly PlannedArchive[]): Promise<Omit<SimulatedUpgrade, "plan">> {
     let [archiveBytes, downloadBytes] = [0, 0];
     for (const { fileName, sizeBytes } of archives) {
@@ -297,11 +300,11 @@ export class AptPackageManager implements PackageManager {
       const result = await this.#change("upgrade", attemptId, unit, words, signal, KERNELS_TIMEOUT_MS);
       if (result.ok) log.info("old kernels removed", { packages: names, unit });
       else log.warn("old kernels not removed", { packages: names, unit, error: result.failure.error });
-      // Forget the result, so that the removal can run again in this attempt.
+      // Delete the unit's stored result, so that old kernels can be removed again in this attempt.
       await this.#options.fs.remove(this.#statePath(unit));
     } catch (error) {
       signal.throwIfAborted();
-      // A fatal error leaves the state of the disk unknown.
+      // Only log a failed removal. But rethrow a bug, or a fatal error, which leaves the state of the disk unknown.
       if (!isFleetError(error) || error.retry === "fatal") throw error;
       log.warn("old kernels not removed", { unit, error: errorText(error) });
     }
@@ -389,7 +392,8 @@ export class AptPackageManager implements PackageManager {
       }
       log.state(`apt-${step}`, "packages cannot be fetched yet", { step, error: failure.error }, "warn");
       await clock.sleep(pauseMs, signal);
-      // The mirror may have replaced an archive since the index was fetched.
+      // Refresh the package index before retrying, because the mirror may have replaced an archive since the last
+      // refresh.
       if (step === "download" && !isLocked && !isOutage) {
         await command(refreshCommand(), this.#refreshTimeoutMs, signal);
       }

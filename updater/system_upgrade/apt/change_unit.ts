@@ -24,7 +24,7 @@ export const APT_KILL_GRACE_MS = 30_000;
 const UPGRADE_RESULT_MAX_BYTES = 64;
 
 export interface UnitChange {
-  /** Unique to the attempt and the step. */
+  /** The name of the transient systemd unit. It is unique to the attempt and the step. */
   readonly unit: string;
   /** Where the unit leaves its result. */
   readonly statePath: string;
@@ -38,7 +38,7 @@ interface ChangeContext {
   readonly tool: SystemTool;
 }
 
-/** `lost`: the unit ended without leaving a result. */
+/** How a command that changes packages ended. `lost` means that its unit ended without leaving a result. */
 export type ChangeEnd = CommandEnd & { readonly succeeded: boolean; readonly lost?: boolean };
 
 /**
@@ -74,7 +74,7 @@ sync "$state"`;
 const TIMEOUT_CODE = 124;
 /** The shell reports a command that a signal killed with an exit code of 128 plus the signal number. */
 const SIGNAL_CODES = 128;
-/** Time allowed for systemd beyond the script's own timeout. */
+/** How long after the script's own timeout systemd stops the unit, in ms. */
 const MARGIN_MS = 5 * APT_KILL_GRACE_MS;
 /** Journal lines to search: apt's errors are buried in dpkg's output. */
 const JOURNAL_LINES = 200;
@@ -110,7 +110,7 @@ interface UnitResult {
   readonly why?: string;
 }
 
-/** Null if the unit has not started. */
+/** Reads the file in which the unit records its start and its result. Returns null if the unit has not started. */
 async function readState(fs: FileSystem, path: string): Promise<"begun" | UnitResult | null> {
   const bytes = await fs.readFile(path, UPGRADE_RESULT_MAX_BYTES);
   if (bytes === null) return null;

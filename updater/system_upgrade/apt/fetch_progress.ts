@@ -21,7 +21,7 @@ export class FetchProgress {
     this.#folder = folder;
   }
 
-  /** The files that are in the folder at the start do not count as progress. */
+  /** Starts tracking apt's downloads into a folder. Files that are already there do not count as progress. */
   static async begin(command: UnitCommand, folder: string, signal: AbortSignal): Promise<FetchProgress> {
     const progress = new FetchProgress(command, folder);
     await progress.hasGrown(signal);

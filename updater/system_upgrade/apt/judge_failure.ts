@@ -20,7 +20,7 @@ export type AptStep = "begin" | "inspect" | "refresh" | "simulate" | "download" 
 
 interface Judgement {
   readonly reason: FailureReason;
-  /** The matching line, or else the most relevant error. */
+  /** The output line that matched a rule or, if none did, the most relevant error line. */
   readonly error: string;
 }
 
@@ -31,7 +31,7 @@ interface Rule {
   readonly steps?: readonly AptStep[];
 }
 
-/** The first rule that matches any line wins. */
+/** Rules that map apt's and dpkg's output to failure reasons. The first rule that matches any line wins. */
 const RULES: readonly Rule[] = [
   { pattern: /^refused: the upgrade would remove /, reason: "ProtectedRemoval", steps: ["upgrade"] },
   // These come before the lock rule, because a full or read-only disk also causes lock errors.
@@ -121,7 +121,7 @@ export function mayBeUnusableSource(reason: string): boolean {
   return ["IndexRefreshFailed", "SignatureInvalid", "ReleaseExpired", "ReleaseInfoChanged"].includes(reason);
 }
 
-/** A source has said that its index is unchanged, or has answered with an error status. */
+/** Matches apt's output for a source that has answered, either that its index is unchanged or with an error status. */
 const ANSWER = /^Hit:|^E: Failed to fetch \S+ +[45]\d\d\b|(?:does not have|no longer has) a Release file/;
 
 /** Whether a fetch may have failed only because the link is down. */
@@ -138,7 +138,7 @@ export function commandReportOf(end: CommandEnd, linesMax: number): CommandRepor
 }
 
 export interface CommandFailure extends CommandEnd {
-  /** Whether its unit ended without leaving a result. */
+  /** Whether the command's systemd unit ended without leaving a result. */
   readonly lost?: boolean;
   /** Whether the system is shutting down, which is then taken as the cause. */
   readonly systemStopping?: boolean;

@@ -46,7 +46,7 @@ export function parseUnmet(output: string): string[] {
 }
 
 export interface PlannedArchive {
-  /** Its name in apt's cache. */
+  /** The archive's file name in apt's cache. */
   readonly fileName: string;
   readonly sizeBytes: number;
 }

@@ -5,7 +5,7 @@
  * @module
  */
 
-/** What apt's closing messages say about a source, whose address is the first group. */
+/** Maps apt's closing messages about a source to that source's problem. Each pattern captures the source's address. */
 const VERDICTS: readonly (readonly [pattern: RegExp, problem: SourceProblem])[] = [
   [/^E: The repository '(.+) Release' (?:does not have|no longer has) a Release file/, "gone"],
   [/^E: The repository '(.+) (?:In)?Release' is (?:not|no longer) signed/, "signature or key not valid"],

@@ -51,7 +51,7 @@ interface PiBootFallbackOptions {
   readonly log: Logger;
   readonly command: UnitCommand;
   readonly host: Pick<UpgradeHost, "spaces">;
-  /** Prefix of every path. Default none */
+  /** A prefix for every file path. Empty by default. */
   readonly root?: string;
 }
 
@@ -62,7 +62,7 @@ const CONFIG = `${PARTITION}/config.txt`;
 const DEBIAN_CONFIG = "/etc/default/raspi-firmware-custom";
 const COMPATIBLE = "/sys/firmware/devicetree/base/compatible";
 
-/** Each runs in the boot partition, which is synced afterwards. */
+/** The shell scripts that change the boot partition. Each runs in that partition, which is synced afterwards. */
 const SCRIPTS = {
   "copy the boot files": `
 folder=$1; shift
@@ -167,7 +167,7 @@ export class PiBootFallback implements BootFallback {
     return findBlock(await this.#read(CONFIG)) ?? findBlock(await this.#read(DEBIAN_CONFIG));
   }
 
-  /** Null on any other machine than a Raspberry Pi. */
+  /** Works out which files this Raspberry Pi boots from. Returns null on any other machine. */
   async #readLayout(): Promise<BootLayout | null> {
     const installed = await this.#list("/boot");
     // Some PCs have the firmware package too, but no partition for it.

@@ -18,7 +18,7 @@ interface BootPartition {
   readonly settings: readonly Setting[];
   /** Size of `config.txt` without the updater's lines. */
   readonly configBytes: number;
-  /** Names at the top of the partition. */
+  /** The names of the files and folders in the boot partition's root directory. */
   readonly names: readonly string[];
   /** Names in `/boot`, where packages install kernels. */
   readonly installed: readonly string[];
@@ -37,7 +37,7 @@ export interface KnownLayout {
   /** Pairs a file on the boot partition with the path that the kernel hooks copy it from. */
   readonly sources: readonly (readonly [name: string, path: string])[];
   readonly kernels: number;
-  /** Lines that keep `config.txt` on the present kernel. */
+  /** The lines to add to `config.txt` so that the device keeps booting its current kernel. */
   readonly lines: readonly string[];
 }
 
@@ -48,7 +48,10 @@ const FILE_SETTINGS = ["kernel", "initramfs", "ramfsfile", "cmdline", "device_tr
 const DEFAULT_FILES = /^(?:kernel.*\.img|initramfs.*|armstub.*\.bin|.*\.dtb|cmdline\.txt|overlays)$/i;
 const PI_OS_SUFFIXES = { "v8": "8", "v8-rt": "8_rt", "2712": "_2712" } as const;
 const PLAIN_NAME = /^\w[\w.+~-]*$/;
-/** These carry `start*.elf` and `bootcode.bin`, which `os_prefix` does not apply to. */
+/**
+ * The packages that contain the Pi's firmware files, `start*.elf` and `bootcode.bin`. The boot fallback cannot protect
+ * those files, because `os_prefix` does not apply to them.
+ */
 const FIRMWARE_PACKAGES: readonly string[] = ["raspi-firmware", "raspberrypi-bootloader"];
 
 export function bootLayout(partition: BootPartition): BootLayout {
@@ -61,7 +64,8 @@ export function bootLayout(partition: BootPartition): BootLayout {
   }
   const own = ownScheme(partition);
   if (own !== undefined) return { kind: "unknown", why: `the device chooses its boot files with ${own}` };
-  // A value is a list of files, and for `initramfs` an address after it.
+  // Each setting's value is a comma-separated list of files. For `initramfs`, an address follows, which is dropped
+  // here.
   const named = valuesOf(settings, ...FILE_SETTINGS).flatMap((value) => value.replace(/\s.*/, "").split(","));
   const odd = named.find((name) => !PLAIN_NAME.test(name));
   if (odd !== undefined) return { kind: "unknown", why: `config.txt names ${odd}, which is not a plain file name` };
@@ -88,7 +92,7 @@ export function bootLayout(partition: BootPartition): BootLayout {
   return { kind: "unknown", why: "the boot partition has neither Raspberry Pi OS's layout nor Debian's" };
 }
 
-/** The newest kernel of each model, with its initramfs. */
+/** Pairs the boot partition's kernel and initramfs for each Pi model with their sources, the newest ones in `/boot`. */
 function piOsSources(installed: readonly string[]): KnownLayout["sources"] {
   const kernels = installed.filter((name) => name.startsWith("vmlinuz-") && PLAIN_NAME.test(name))
     .toSorted((one, other) => one.localeCompare(other, "en", { numeric: true }));
@@ -131,7 +135,7 @@ export const FALLBACK_FOLDER = "fleet-fallback";
 
 export type Setting = readonly [name: string, value: string];
 
-/** Writes `text` at `offset`. Without a text, the file ends there. */
+/** An in-place edit of a file. It writes `text` at `offset`, or truncates the file there if `text` is absent. */
 export interface Edit {
   readonly offset: number;
   readonly text?: string;
