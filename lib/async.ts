@@ -12,15 +12,17 @@ export function onAbort(signal: AbortSignal | undefined, listener: () => void): 
   return { [Symbol.dispose]: () => signal?.removeEventListener("abort", listener) };
 }
 
-/** Resolves when the signal aborts. Its listener stays until then, so a loop uses {@link onAbort} instead. */
+/**
+ * Resolves when the signal aborts. The listener stays registered until then, so in a loop use {@link onAbort} instead.
+ */
 export function aborted(signal: AbortSignal): Promise<undefined> {
   return new Promise((resolve) => void onAbort(signal, () => resolve(undefined)));
 }
 
-/** Stops waiting for work that cannot be aborted. @throws the signal's reason */
+/** Waits for `work`, but gives up when the signal aborts. The work itself goes on. @throws the signal's reason */
 export async function untilAborted(work: Promise<unknown>, signal: AbortSignal): Promise<void> {
   const ended = Promise.withResolvers<never>();
-  // The library loads this file, and Node 22 cannot parse a `using` declaration.
+  // This avoids `using`, which Node 22 cannot parse, because the public library loads this file on Node too.
   const listening = onAbort(signal, () => ended.reject(signal.reason));
   await Promise.race([ended.promise, work]).finally(() => listening[Symbol.dispose]());
 }
@@ -50,7 +52,7 @@ export class WakeUp {
     await Promise.race([pause(this.#clock, ms, waiting.signal), this.#woken.promise]);
     listening[Symbol.dispose]();
     this.#woken = Promise.withResolvers();
-    // Without a reason, the runtime builds an exception with a stack trace for each pause.
+    // Pass an abort reason. Without one, the runtime would build an exception with a stack trace for each pause.
     waiting.abort("the pause is over");
   }
 
@@ -94,8 +96,8 @@ export function soonest(...times: readonly (number | null)[]): number | null {
 }
 
 /**
- * A time slice for long work. A program that reads 100,000 entries without yielding answers no ping meanwhile, and the
- * broker drops it as dead.
+ * Tells long-running work when to yield to the event loop. A program that reads 100,000 entries without yielding
+ * answers no ping meanwhile, and the NATS server drops it as dead.
  */
 export class EventLoopSlice {
   readonly #sliceMs: number;
@@ -122,7 +124,8 @@ export async function forEachConcurrently<T>(
   limit: number,
   work: (item: T) => Promise<unknown>,
 ): Promise<void> {
-  // Unlike an array's iterator, a generator is closed for all workers when one of them throws.
+  // The workers share a generator, because it is closed for all of them when one throws. An array's iterator would go
+  // on.
   const remaining = (function* () {
     yield* Array.from(items);
   })();

@@ -53,7 +53,7 @@ export const systemClock: Clock = {
 
 /** A timer that fires this much too late, in ms, shows that the process was suspended. */
 const OVERSLEPT_MS = 1_000;
-/** The most time that work gets after a suspension, in ms. */
+/** The longest extension of a time limit that ran out while the process was suspended, in ms. */
 const RESUME_GRACE_MS = 10_000;
 
 /**
@@ -66,7 +66,7 @@ async function sleepWithGrace(clock: Clock, ms: number, limitMs: number, signal:
   if (clock.monotonicMs() - dueMs > OVERSLEPT_MS) await clock.sleep(Math.min(limitMs, RESUME_GRACE_MS), signal);
 }
 
-/** Waits for a time limit to run out. A limit that ran out during a suspension is extended, once. */
+/** Waits for a time limit to run out. If it runs out while the process is suspended, it is extended once. */
 export function untilTimeout(clock: Clock, timeoutMs: number, signal: AbortSignal): Promise<void> {
   return sleepWithGrace(clock, timeoutMs, timeoutMs, signal);
 }

@@ -42,11 +42,14 @@ export interface KeySet extends Iterable<string> {
   delete(key: string): unknown;
 }
 
-/** The cache's side of an informer. A handler that throws fails the watch, which is then retried. */
+/**
+ * The callbacks through which an informer updates a cache. A handler that throws fails the watch, which is then
+ * retried.
+ */
 export interface Handlers<E extends Entry> {
   /**
-   * Returns a copy of the cache's keys, including those it wrote through itself. It is called as each listing starts;
-   * the keys that the listing omits have vanished. Without it nothing is reported as vanished.
+   * Returns a copy of the cache's keys, including those that the program has added after its own writes. It is called
+   * as each listing starts, and the keys that the listing omits are reported as vanished. Without it, no key is.
    */
   readonly cachedKeys?: () => KeySet;
   /**
@@ -102,7 +105,10 @@ export class Informer<E extends Entry = Entry> {
     return this.#isCurrent;
   }
 
-  /** Drops the watch and lists again after a pause, for a cache that had to skip entries. */
+  /**
+   * Ends the current watch, so that all entries are listed again after a pause. Call it if the cache had to skip
+   * entries.
+   */
   relist(): void {
     this.#watching?.abort();
   }

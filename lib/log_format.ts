@@ -27,7 +27,7 @@ function escapeReservedName(name: string): string {
   return name === "time" || name === "level" || name === "message" ? `_${name}` : name;
 }
 
-/** One JSON object. `fields` must come from {@link sanitizeFields}. */
+/** Formats a log line as one JSON object. `fields` must come from {@link sanitizeFields}. */
 export function jsonLine(time: string, level: string, message: string, fields: Record<string, unknown>): string {
   const named = Object.entries(fields).map(([name, value]) => [escapeReservedName(name), value]);
   return withControlsEscaped(JSON.stringify({ time, level, message, ...Object.fromEntries(named) }));

@@ -1,8 +1,8 @@
 /**
- * `packedFiles` of a container: its files, compressed together. A folder of similar files shrinks to a thirtieth, where
- * each file alone would shrink to a third.
+ * Handles a container's `packedFiles`, which holds its files compressed together. A folder of similar files shrinks to
+ * a thirtieth, where each file alone would shrink to a third.
  *
- * Raising the limit of a workload instead would enlarge resources, entries and history records for everyone.
+ * Raising the size limit of a workload instead would enlarge resources, desired state and history records for everyone.
  *
  * @module
  */
@@ -37,8 +37,8 @@ export function unpackFiles(packed: string, path: string): ContainerFile[] {
     throw decodeError(path, `is not JSON of at most ${UNPACKED_FILES_MAX_BYTES} bytes, compressed with gzip`);
   }
   const unpacked = containerFiles(files, path);
-  // Packed files must not use `gzip`: the entry's schema is chosen without unpacking them, so it could not warn older
-  // agents.
+  // A packed file must not use `gzip`. The schema version of a device's desired state is chosen without unpacking the
+  // files, so older agents would get no warning about that field.
   const nested = unpacked.findIndex(({ gzip }) => gzip !== undefined);
   if (nested >= 0) throw decodeError(`${path}[${nested}].gzip`, "is allowed only under files");
   return unpacked;

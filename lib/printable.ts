@@ -46,7 +46,7 @@ export const REDACTED = "[redacted]";
 
 const URL_LOGIN_REGEXP = /:\/\/[^\s/]+@/g;
 const URL_REGEXP = /:\/\/[^\s"]+/g;
-/** What may follow a URL in a sentence. */
+/** Punctuation that may follow a URL in a sentence, without being part of the URL. */
 const PUNCTUATION = ".,:;)'>";
 
 /** Hides the login and the query of every URL in the text. Whoever sees the query of a signed URL can download it. */

@@ -49,7 +49,10 @@ export interface Program {
   readonly name: string;
   /** Where a daemon logs a fatal error. Default a plain line on standard error. */
   readonly logger?: Logger | undefined;
-  /** Returns the exit code. The signal aborts with a {@link StopRequest} on SIGTERM, SIGINT and SIGHUP. */
+  /**
+   * Runs the program, and returns its exit code. The signal aborts with a {@link StopRequest} on SIGTERM, SIGINT and
+   * SIGHUP.
+   */
   main(signal: AbortSignal): Promise<number>;
   /** Whether to ignore an uncaught error. */
   isHarmless?(error: unknown): boolean;
@@ -120,7 +123,8 @@ export function runProgram(program: Program): void {
   };
   globalThis.addEventListener("error", (event) => onUncaught(event, event.error));
   globalThis.addEventListener("unhandledrejection", (event) => onUncaught(event, event.reason));
-  // A deadlock must not look like success.
+  // If the event loop runs empty before `main` returns, the program is deadlocked. Report that, instead of exiting with
+  // success.
   globalThis.addEventListener(
     "beforeunload",
     () => endWith(program, new Error("deadlock: waiting with no pending work")),

@@ -56,7 +56,8 @@ export function shellWords(words: readonly string[]): ShellCommand {
 function quoteArgument(value: string | undefined, startsWord: boolean): string {
   if (value === undefined || (startsWord && (value === "" || value.startsWith("-")))) return PLACEHOLDER;
   const word = quote(value);
-  // Renderers rewrite whatever is not printable, which could undo the quoting.
+  // Replace a word that is not printable. The code that displays the command would rewrite it, which could undo the
+  // quoting.
   return printable(word) === word ? word : PLACEHOLDER;
 }
 

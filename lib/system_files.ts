@@ -1,6 +1,6 @@
 /**
- * Reads the small files in which a system describes itself. They only inform, so one that is missing is no error. The
- * reads are synchronous, because handing them to another thread would wake an idle device once more.
+ * Reads the small files in which a system describes itself. They are only informational, so a missing file is not an
+ * error. The reads are synchronous, because handing them to another thread would wake an idle device once more.
  *
  * @module
  */
@@ -16,7 +16,7 @@ export function readSystemFile(path: string): string {
   }
 }
 
-/** Makes any text fit a `shortText`. */
+/** Puts a text on one line and truncates it, so that the `shortText` decoder accepts it. */
 export function shortLine(text: string): string {
   // deno-lint-ignore no-control-regex -- control characters are what it removes
   return bounded(text.replaceAll(/[\u0000-\u001f\u007f]+/g, " ").trim(), SHORT_TEXT_MAX_CHARS);

@@ -20,7 +20,8 @@ export function loadTimeZone(name: string, directory = TZDATA_DIRECTORY): ZoneOf
   if (installed !== null) return installed;
   const format = builtInFormat(name);
   if (format === null) return null;
-  // The runtime also takes other spellings, and old names such as Canada/Pacific, which Debian 13 no longer installs.
+  // Look in tzdata again under the zone's canonical name. The runtime also accepts other spellings, and old names such
+  // as Canada/Pacific, which Debian 13 no longer installs.
   return readInstalledZone(format.resolvedOptions().timeZone, directory) ?? ((atMs) => builtInOffsetMs(format, atMs));
 }
 
@@ -30,7 +31,8 @@ export function isBuiltInTimeZone(name: string): boolean {
 }
 
 function readInstalledZone(name: string, directory: string): ZoneOffsets | null {
-  // Devices choose the name. A valid one has no dot, so it cannot lead out of the directory.
+  // Validate the zone's name, which comes from a device. A valid name has no dot, so it cannot lead out of the
+  // directory.
   if (!accepts(timeZoneName, name)) return null;
   let bytes: Uint8Array;
   try {

@@ -95,7 +95,8 @@ function parseRule(rule: string): ZoneOffsets | null {
   ];
   return (atMs) => {
     const year = new Date(atMs).getUTCFullYear();
-    // South of the equator, daylight saving time began last year. And a change may fall into a neighbouring year in UTC.
+    // Include the neighbouring years. South of the equator, the current daylight saving time may have begun last year.
+    // A clock change may also fall into a neighbouring year in UTC.
     const changes = [year - 1, year, year + 1].flatMap(changesIn).sort((a, b) => a.atMs - b.atMs);
     return changes.findLast((change) => change.atMs <= atMs)?.offsetMs ?? standardMs;
   };

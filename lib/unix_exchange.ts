@@ -65,7 +65,10 @@ async function connectOnNode(path: string): Promise<Connection> {
   };
 }
 
-/** Treats a reset as the end: it follows the response of a server that closed without reading the whole request. */
+/**
+ * Treats a connection reset as the end of the stream. A reset follows the response if the server closed the socket
+ * without reading the whole request.
+ */
 function treatResetAsEnd(connection: Connection): ByteReader {
   return {
     async read(buffer) {

@@ -14,7 +14,10 @@ const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
 /** The offset of every time zone is a multiple of this, in ms. */
 const OFFSET_STEP_MS = 15 * MINUTE_MS;
-/** How far away a window can be, in days: two weeks, if daylight saving time skips a weekly one. */
+/**
+ * How many days to search for a change window. A weekly window can be two weeks away, if daylight saving time skips
+ * one.
+ */
 const SEARCHED_DAYS = 16;
 /**
  * The size limit of the caches of zones and times, which are slow to find. Devices choose the zones, so there must be a
@@ -62,8 +65,8 @@ function sinceMidnightMs(time: string): number {
 }
 
 /**
- * The first moment at which the zone's clocks show this time or a later one. That also settles the times that daylight
- * saving skips or repeats.
+ * Converts a local time to the first moment at which the zone's clocks show that time or a later one. This definition
+ * also covers the times that daylight saving skips or repeats.
  *
  * @param localMs The local date and time, read as if it were UTC
  */
@@ -119,7 +122,8 @@ export function localTimeText(timeZone: string, atMs: number): string {
  */
 export function timeZoneProblems(window: ChangeWindow | undefined, path: string): FleetError[] {
   const name = window?.timeZone;
-  // A fixed offset is an hour off for half of the year, and the sign of Etc/GMT+2 is the opposite of the usual one.
+  // Reject fixed offsets, such as EST or Etc/GMT+2. They are an hour off for half of the year, and the sign of
+  // Etc/GMT+2 is the opposite of the usual one.
   if (name === undefined || (isBuiltInTimeZone(name) && !/^EST$|^MST$|[+-]\d/i.test(name))) return [];
   return [decodeError(`${path}.timeZone`, "must be UTC or the time zone of a place, such as Europe/Berlin")];
 }

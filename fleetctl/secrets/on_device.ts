@@ -1,5 +1,5 @@
 /**
- * Which secrets a device may have on its disk, for whoever must rotate them.
+ * Works out which secrets a device may have on its disk, so that they can be rotated.
  *
  * @module
  */

@@ -47,8 +47,8 @@ export async function ownSecrets(device: string, { fleet, terminal }: CommandCon
 }
 
 /**
- * Formats a secret's name and the command that sets it again for `device`. Used when a revoked device knows the old
- * value.
+ * Builds the warning that a secret is not passed on, because a revoked device knows its value. The warning includes the
+ * command that sets a new value for `device`.
  */
 export function setAgainText(secret: SecretRef, device: string): string {
   const command = secret.type === "login"

@@ -11,7 +11,10 @@ import { isFleetError } from "../../contracts/core/errors.ts";
 import { BucketFullError } from "./bus_error.ts";
 import type { BucketSpace, KvBucket } from "./port.ts";
 
-/** The free space that an enlargement leaves: a share of the bucket, and at least twice the largest document. */
+/**
+ * The free space that a full bucket has after it is enlarged: this percentage of the bytes in use, but at least
+ * `STEP_MIN_BYTES`, which is room for the largest document twice over.
+ */
 const STEP_PERCENT = 5;
 const STEP_MIN_BYTES = 1_024 * 1_024;
 /** How often one write may enlarge a bucket. Once is not enough, because concurrent writes may use up the new space. */
@@ -47,10 +50,9 @@ export class BucketRoom {
   }
 
   /**
-   * Makes a write that may enlarge a full bucket only if `isEssential` returns true. That function is called only if
-   * the bucket is full.
+   * Makes a write. If the bucket is full, it calls `isEssential`, and enlarges the bucket only if that returns true.
    *
-   * @throws {BucketFullError} also if the only space left is that of an enlargement
+   * @throws {BucketFullError} also if the only free space was added for essential writes
    */
   async write<T>(bucket: BucketName, write: () => Promise<T>, isEssential: () => boolean): Promise<T> {
     try {

@@ -147,7 +147,7 @@ export class BusConnectError extends FleetError {
 export const SERVER_FULL_REGEXP = /maximum connections exceeded/i;
 
 export class ServerFullError extends BusConnectError {
-  /** @param host With its port, if the URL has one */
+  /** @param host The server's host, with its port if the URL has one */
   constructor(host?: string) {
     const at = host === undefined ? "" : ` at ${host}`;
     super("nats", `Cannot connect to NATS${at}: the server is full, it has reached its max_connections`);

@@ -9,7 +9,7 @@ import { type Credential, credentialText, signedText } from "../../contracts/mem
 import { nkeys } from "./nats_core.ts";
 import { privateKeyOf, publicKeyOf, publicNkeyOf } from "./nkey.ts";
 
-/** Members of the client's `CONNECT`. */
+/** The fields of the NATS `CONNECT` message with which a device logs in by key. */
 export interface KeyLogin {
   readonly nkey: string;
   readonly sig: string;

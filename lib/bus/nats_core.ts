@@ -16,8 +16,8 @@ import {
 } from "@nats-io/nats-core/internal";
 import { TIMER_MAX_MS } from "../deadline.ts";
 
-// The package's public entry point has these names too, but it is CommonJS: importing it too would add 4.7 kB to the
-// agent.
+// The NATS package's public entry point has these names too, but it is CommonJS: importing it too would add 4.7 kB to
+// the agent.
 export {
   createInbox,
   errors,
@@ -41,8 +41,8 @@ export interface ProtocolStream extends AsyncIterable<Uint8Array> {
 export type LoginOptions = Pick<ConnectionOptions, "authenticator" | "inboxPrefix" | "name">;
 
 /**
- * Connection options with the stream to use. The package creates its transport without arguments, so the stream reaches
- * it among the options.
+ * Connection options that also carry the stream to use. The NATS package creates its transport without arguments, so
+ * the options are how the transport gets the stream.
  */
 interface StreamOptions extends ConnectionOptions {
   readonly stream: ProtocolStream;
@@ -99,7 +99,7 @@ class StreamTransport implements Transport {
  * @throws the server's refusal, or a `ConnectionError` if the stream ends without one
  */
 export async function logIn(stream: ProtocolStream, login: LoginOptions): Promise<NatsConnection> {
-  // This applies to every connection in the process: the package has no narrower setting.
+  // This sets the transport of every connection in the process, because the NATS package has no setting per connection.
   setTransportFactory({ factory: () => new StreamTransport() });
   const options: StreamOptions = {
     ...login,
@@ -111,7 +111,8 @@ export async function logIn(stream: ProtocolStream, login: LoginOptions): Promis
     timeout: TIMER_MAX_MS,
   };
   const connection = await NatsConnectionImpl.connect(options);
-  // No option turns the package's pings off. They would end a slow link while a large message is still arriving.
+  // Cancel the NATS package's own pings, which no option turns off. They would end a slow link while a large message is
+  // still arriving.
   (connection as NatsConnectionImpl).protocol.heartbeats.cancel();
   return connection;
 }

@@ -37,7 +37,10 @@ export const NATS_RECONNECT_MIN_MS = 500;
 export const NATS_RECONNECT_MAX_MS = 30_000;
 /** The server's time to answer one request, in ms. Time that the answer spends in a queue is added: see `backlog.ts`. */
 export const NATS_REQUEST_TIMEOUT_MS = 5_000;
-/** The unit of the times in `keepalive.ts`, in ms: a half-dead link is noticed within three such intervals. */
+/**
+ * The ping interval, in ms. `keepalive.ts` expresses its times as multiples of it, and notices a half-dead link within
+ * three intervals.
+ */
 export const NATS_PING_INTERVAL_MS = 20_000;
 /** Unanswered pings after which a connection counts as dead. */
 export const NATS_MAX_PINGS_OUT = 2;
@@ -168,8 +171,9 @@ export interface BusBounds {
   readonly snapshotStallMs: number;
   readonly watchHeartbeatMs: number;
   /**
-   * How long a read waits for a cluster to elect a leader. Default 0, for programs that retry by themselves. A program that
-   * sets it also checks its server when it connects, because it would give up before `leaderlessMs` has passed.
+   * How long a read waits for a cluster to elect a leader. The default of 0 suits programs that retry by themselves. If
+   * it is set, the program also checks at connect time whether its server is cut off from the cluster, because it would
+   * give up before `leaderlessMs` has passed.
    */
   readonly leaderWaitMs: number;
   readonly leaderlessMs: number;

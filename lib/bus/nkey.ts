@@ -33,7 +33,7 @@ export function privateKeyOf(seed: string): KeyObject {
 
 /** The public nkey of a seed: its kind, the key and a checksum, in base 32. @throws {Error} unless the seed is valid */
 export function publicNkeyOf(seed: string): string {
-  // The package checks the kind and the checksum without computing a key.
+  // Validate the seed. The NATS package checks its kind and checksum without computing a key.
   nkeys.fromSeed(Buffer.from(seed));
   if (seed.length !== SEED_LENGTH) throw new Error(`it does not have ${SEED_LENGTH} characters`);
   const key = createPublicKey(privateKeyOf(seed)).export({ format: "der", type: "spki" }).subarray(SPKI_PREFIX.length);

@@ -41,7 +41,7 @@ export type WatchEvent =
   /** Everything that existed when the watch started or restarted has been yielded. */
   | { readonly kind: "current" };
 
-/** One bucket. It must exist; binding never creates it. */
+/** A NATS key-value bucket. The bucket must already exist, because opening it never creates it. */
 export interface KvBucket {
   readonly name: BucketName;
   /**
@@ -91,22 +91,25 @@ export interface KvBucket {
    */
   watch(filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent>;
   /**
-   * Returns a view of the bucket for a reader that downloads only the values that it lacks. Its snapshots and watches
-   * name each write, but may leave the value empty. A wrapper of a bucket need not offer it.
+   * Returns a view of the bucket for a caller that downloads only the values that it lacks. The view's snapshots and
+   * watches report each write, but may leave its value empty. A wrapper of a bucket need not offer this method.
    *
-   * @param readAnnounced A device's watch verifies each notice by reading the key. It does that through this function, so
-   *   the reader gets to keep the value.
+   * @param readAnnounced A device's watch verifies each announced write by reading the key. It reads through this
+   * function, so that the caller can keep the value.
    */
   withoutValues?(readAnnounced?: ReadAnnounced): KvBucket;
 }
 
-/** Returns the announced write of a key, or else its newest value or deletion; null if there is none. */
+/**
+ * Reads a key after a write to it was announced. Returns that write, or else the key's newest value or deletion; null
+ * if there is none.
+ */
 export type ReadAnnounced = (
   key: string,
   announced: Pick<BusEntry, "revision" | "receivedAtMs">,
 ) => Promise<BusEntry | null>;
 
-/** State of the connection, for logs, STATUS and vitals. */
+/** The state of the connection, as shown in logs, the service's status line and the device's vitals. */
 export type BusStatus =
   | { readonly kind: "connected"; readonly server: string }
   | { readonly kind: "disconnected" }
@@ -176,7 +179,10 @@ export interface BucketUsage {
   readonly maxBytes: number;
 }
 
-/** The revisions that a bucket's values and markers span. An empty bucket's first revision is not below its last. */
+/**
+ * The number of entries in a bucket, and the range of revisions that its values and delete markers span. In an empty
+ * bucket, `firstRevision` is at least `lastRevision`.
+ */
 export interface BucketExtent {
   readonly entries: number;
   readonly firstRevision: number;
@@ -240,7 +246,7 @@ export interface ServerFacts {
   certificates(signal: AbortSignal): Promise<ReadonlyMap<string, number>>;
 }
 
-/** What only the operator may do. */
+/** The administrative operations of a bus, such as creating buckets. Only the operator may use them. */
 export interface BusAdmin {
   readonly space: BucketSpace;
   /** The health of the servers. Absent if no real server is behind the bus. */

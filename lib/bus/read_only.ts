@@ -10,19 +10,20 @@ import { API_PREFIX, READ_ONLY_USER, streamName } from "../../contracts/subjects
 const READ_REGEXP =
   /^\$JS\.API\.(?:DIRECT\.GET|STREAM\.MSG\.GET|STREAM\.INFO|CONSUMER\.CREATE|CONSUMER\.DELETE)\.([^.]+)/;
 
-/** The login of a person who may only read. */
+/** The NATS user name for a person who may only read. */
 export function viewerUser(name: string): string {
   return `${name}@viewers`;
 }
 
-/** The user's name if the login is read-only. */
+/** Returns the user name if the login is read-only, and otherwise undefined. */
 export function readOnlyUser({ user }: { readonly kind: string; readonly user?: string }): string | undefined {
   return user === READ_ONLY_USER || user?.endsWith(viewerUser("")) ? user : undefined;
 }
 
 /**
- * Whether a read-only login's request would only time out. Its account maps the JetStream API to another prefix, and
- * the server's refusal names the mapped subject, so the client cannot match it to the request.
+ * Whether a read-only login's request to `subject` would time out instead of getting a refusal. The login's account
+ * maps the JetStream API to another prefix. The server's refusal names the mapped subject, so the client cannot match
+ * it to the request.
  */
 export function isRefusedSilently(subject: string): boolean {
   const [, stream] = READ_REGEXP.exec(subject) ?? [];

@@ -1,7 +1,7 @@
 /**
- * Tells whether a cache that follows a watch is as fresh as a read would be, at one request for any number of keys and
- * callers. A watch delivers writes in order, so once it has reached the bucket's last one without skipping any, it has
- * delivered the newest value of every key. docs/design/control-plane.md#freshness-checks has the argument.
+ * Tells whether a cache that follows a watch is as fresh as a read would be. One request answers this for any number of
+ * keys and callers. A watch delivers writes in order, so once it has reached the bucket's last write without skipping
+ * any, it has delivered the newest value of every key. docs/design/control-plane.md#freshness-checks has the argument.
  *
  * @module
  */
@@ -17,10 +17,13 @@ import { isAtOrPast, isSameWrite, type Position, START } from "./position.ts";
  * is worth waiting for: its reader is busy, and reads would only add to the work.
  */
 const STALL_MS = 1_000;
-/** How often one check asks for the last write. Each round leaves the watch less to catch up on. */
+/**
+ * How many times one freshness check may ask for the bucket's last write. Each round leaves the watch less to catch up
+ * on.
+ */
 const ROUNDS_MAX = 5;
 
-/** A watch from one listing until its loss. */
+/** The state of a watch, from one listing of the keys until the watch is lost or restarts. */
 interface Run {
   readonly bucket: KvBucket;
   readonly filter: string;
@@ -89,7 +92,7 @@ export class WatchProgress {
     if (!this.#run?.isCurrent) return Promise.resolve(false);
     return this.#nextCheck ??= this.#checks.runExclusive(() => {
       this.#nextCheck = undefined;
-      // The caller's own read reports an outage.
+      // Ignore a failed check. The caller then reads the bucket itself, and that read reports any outage.
       return this.#check().catch(() => false);
     });
   }
@@ -103,12 +106,13 @@ export class WatchProgress {
     // Nothing has been written since the last check, which saves the search for the last write under the filter.
     if (last && caughtUpTo && isSameWrite(last, caughtUpTo)) return run.isCurrent && isAtOrPast(last, position);
     const target = (last && !matchesFilter(filter, last.key) ? await bucket.last?.(filter) : last) ?? START;
-    // The watch had seen more before we asked: a stale replica has answered, or the bucket was restored or recreated.
+    // The watch is already past the write that the server calls its last. So a stale replica has answered, or the
+    // bucket was restored or recreated.
     if (!isAtOrPast(target, position)) return false;
     if (run.isCurrent && !isAtOrPast(run.position, target)) await this.#waitForPosition(run, target);
     if (!run.isCurrent || !isAtOrPast(run.position, target)) return false;
-    // The server skips a write that has been replaced, even the target. The replacement may come after this round's
-    // target, but not after the next round's.
+    // The watch has skipped a revision, perhaps because a later write replaced it. That later write may lie beyond
+    // this round's target, so check again with a newer target.
     if (run.firstSkipped <= target.revision) return round < ROUNDS_MAX && await this.#check(round + 1);
     run.caughtUpTo = last ?? START;
     return true;

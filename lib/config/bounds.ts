@@ -6,7 +6,7 @@
 import { type Decoder, integer, object, optional } from "../../contracts/core/codec.ts";
 import { described } from "../../contracts/core/schema.ts";
 
-/** The bounds in effect for a table of limits. */
+/** The values in effect for a table of limits, which a configuration may have lowered. */
 export type Bounds<Limits> = { readonly [Name in keyof Limits]: number };
 
 /** Decodes the `bounds` of a configuration: each name in `limits` is optional, from 1 up to its limit. */

@@ -29,8 +29,9 @@ export const MODE_WORLD_ANY = 0o007;
 const WHAT = "the configuration";
 
 /**
- * An unusable configuration, with one line per problem. The class is `version` when this program cannot decode it, and
- * `environment` when a file is missing or unreadable: a fault of the site must not count against a release.
+ * The error for an unusable configuration, with one line per problem. Its failure class is `version` if this program
+ * cannot decode the content. It is `environment` if a file is missing or unreadable, because a fault of the site must
+ * not count against a release.
  */
 export class ConfigError extends FleetError {
   /** The first {@link CONFIG_PROBLEMS_MAX} problems in document order, then a count of the rest. */
@@ -56,7 +57,9 @@ interface ReadConfigOptions {
   readonly onUnknown?: (line: string) => void;
 }
 
-/** The message without the path, which {@link ConfigError} adds. */
+/**
+ * Returns a file error's message without its "Cannot read <path>" prefix, because {@link ConfigError} names the path.
+ */
 function fileProblem(path: string, error: unknown): string {
   if (!isFleetError(error)) return errorText(error);
   const prefix = `Cannot read ${WHAT} ${path}: `;
@@ -117,7 +120,7 @@ function octal(mode: number): string {
  */
 export function guardedFileFault(error: unknown): Extract<FailureClass, "environment" | "version"> {
   if (!isFleetError(error)) return "version";
-  // The size limit and the runtime's permissions are both built into the release.
+  // These errors count against the release, because the size limit and Deno's permissions are both built into it.
   if (error.code === "E_FS_TOO_LARGE" || error.cause instanceof Deno.errors.NotCapable) return "version";
   const isSiteFault = error.code.startsWith("E_FS_") || error.code === "E_FILE_MODE" || error.code === "E_FILE_KIND";
   return isSiteFault ? "environment" : "version";
@@ -135,8 +138,9 @@ export async function readGuardedFile(path: string, options: GuardedFileOptions)
   const refusal = (code: string, problem: string) =>
     new FleetError(`Cannot read ${what} ${path}: ${problem}`, { code, failureClass: "policy" });
   try {
-    // The calls are synchronous, because every heartbeat reads such a small file, and each call through the pool wakes
-    // two threads. The kind is checked before opening too, because opening a named pipe blocks until it has a writer.
+    // The calls are synchronous, because every heartbeat reads such a small file, and each asynchronous call wakes two
+    // threads. The file's kind is checked before opening too, because opening a named pipe blocks until it has a
+    // writer.
     if (!Deno.statSync(path).isFile) throw refusal("E_FILE_KIND", "it is not a regular file");
     using file = Deno.openSync(path, { read: true });
     const { isFile, mode, size } = file.statSync();

@@ -63,7 +63,8 @@ export function invisibleName(character: string): string {
 }
 
 /**
- * Names the invisible character or outer whitespace in a rejected value that looks right. It never quotes the value.
+ * Explains why a value that looks right was rejected: it contains an invisible character, or starts or ends with
+ * whitespace. Returns undefined if neither is the case. It never quotes the value.
  */
 export function hiddenCause(value: unknown): string | undefined {
   if (typeof value !== "string") return undefined;

@@ -80,7 +80,10 @@ export interface FileSystem {
   freeBytes(path: string): Promise<number>;
 }
 
-/** A file system that can resolve links. Separate, so that outside implementations of {@link FileSystem} need not. */
+/**
+ * A file system that can also resolve links. It is a separate interface, so that third-party implementations of
+ * {@link FileSystem} need not add the method.
+ */
 export interface LinkedFileSystem extends FileSystem {
   /**
    * Resolves every link in a path; null when the path does not exist.
@@ -145,7 +148,8 @@ export function fileSystemError(error: unknown, action: string): FleetError {
   if (error instanceof FleetError) return error;
   const errno = errnoOf(error);
   if (errno !== undefined) return errnoError(errno, action, error);
-  // A refused runtime permission carries no errno; to the caller it is the same as one refused by the kernel.
+  // When Deno's own permissions deny access, the error has no errno. Report it as `EACCES`, like a denial by the
+  // kernel.
   return errnoError(error instanceof Error && error.name === "NotCapable" ? "EACCES" : "UNKNOWN", action, error);
 }
 

@@ -128,7 +128,8 @@ export class SyncBehindFile implements WritableFile {
 
   async sync(): Promise<void> {
     await this.#syncing;
-    // A later sync may silently skip the pages that a failed one lost.
+    // Fail if a background sync has failed. Another sync could succeed without writing the pages that the failed one
+    // lost.
     this.#throwFailure();
     await this.#file.sync();
   }

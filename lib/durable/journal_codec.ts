@@ -140,7 +140,8 @@ export function decodeJournal<T>(bytes: Uint8Array, reader: JournalReader<T>): J
     );
   }
   const { seq, sha256 } = runCheck("frame", () => frame(document, ""));
-  // The raw body, not the decoded one: members that this reader does not know are part of the checksum.
+  // Compute the checksum over the raw body, not the decoded one, because it also covers members that this reader does
+  // not know.
   const body = (document as { body: unknown }).body;
   const rewritten = runCheck("checksum", () => encode(schema, seq, body));
   if (rewritten.sha256 !== sha256) {

@@ -77,7 +77,8 @@ class OsWritableFile implements WritableFile {
     return attempt(`write ${this.#path}`, async () => {
       for (let written = 0; written < bytes.byteLength;) {
         const { bytesWritten } = await this.#handle.write(bytes, written, bytes.byteLength - written, null);
-        // Zero without an error would make this loop endless; no Linux file system does it for a regular file.
+        // A write of zero bytes without an error would make this loop endless. No Linux file system does that for a
+        // regular file.
         if (bytesWritten === 0) throw errnoError("EIO", `write ${this.#path}`);
         written += bytesWritten;
       }
@@ -179,7 +180,8 @@ export class OsFileSystem implements LinkedFileSystem {
     return attempt(`create ${path}`, async () => {
       const handle = await fsPromises.open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, mode);
       try {
-        // The umask only ever takes bits away, so the file was never more open than asked.
+        // Restore any permission bits that the umask removed. The umask only takes bits away, so the file was never
+        // more open than asked.
         if (((await handle.stat()).mode & PERMISSION_BITS) !== mode) await handle.chmod(mode);
       } catch (error) {
         await handle.close();
@@ -213,7 +215,7 @@ export class OsFileSystem implements LinkedFileSystem {
 
   async remove(path: string): Promise<boolean> {
     const removed = await attemptOrNull(`remove ${path}`, async () => {
-      // Deno's unlink may delete an empty directory too.
+      // Refuse directories explicitly, because Deno's unlink may delete an empty one.
       if ((await fsPromises.lstat(path)).isDirectory()) throw errnoError("EISDIR", `remove ${path}`);
       await fsPromises.unlink(path);
       return true;
@@ -267,5 +269,5 @@ export class OsFileSystem implements LinkedFileSystem {
   }
 }
 
-/** The shared instance. */
+/** The shared instance of the real file system. */
 export const osFileSystem: LinkedFileSystem = new OsFileSystem();

@@ -56,7 +56,7 @@ export async function renameDurably(fs: FileSystem, from: string, to: string): P
   await fs.rename(from, to);
   const source = splitPath(from).directory;
   const destination = splitPath(to).directory;
-  // The new entry must be durable before the removal of the old one is.
+  // Sync the destination directory first. The file's new name must be durable before the removal of its old name is.
   await syncDirectory(fs, destination);
   if (source !== destination) await syncDirectory(fs, source);
 }

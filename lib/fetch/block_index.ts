@@ -20,8 +20,8 @@ export const BLOCK_INDEX_SUFFIX = ".blocks";
 export const BLOCK_INDEX_TYPE = "application/vnd.nationtech.harmony.fleet-agent.blocks.v1";
 
 /**
- * The first bytes of an index. They start like an executable, so that a host which labels everything HTML is not taken
- * for a captive portal.
+ * The first bytes of a block index. They start like an executable, so that the index is not mistaken for a captive
+ * portal's page when a host labels every file as HTML.
  */
 const MAGIC = "\x7fBLOCKS1";
 const SHA256_AT = 8;

@@ -23,7 +23,10 @@ import {
 } from "./block_index.ts";
 import { transfer, transferSlice, type TransferSource } from "./transfer.ts";
 
-/** Share of a download's time for one try at its index, in percent: enough to outlast one stalled connection. */
+/**
+ * The percentage of a download's remaining time that one try to fetch the block index may take. It is enough to outlast
+ * one stalled connection.
+ */
 const DELTA_INDEX_TIME_PERCENT = 20;
 /** Maximum delay before an index is requested again, in ms: some hosts answer a missing file with an error page. */
 const DELTA_INDEX_RETRY_MAX_MS = 2_000;
@@ -35,8 +38,9 @@ export interface FetchRequest extends Pick<FetchOptions, "onReceived"> {
   /** Bytes already downloaded, which are skipped. Default 0. */
   readonly offsetBytes?: number;
   /**
-   * Whether the bytes so far, including the skipped ones, are the artifact. It lets a fetch finish as soon as they are,
-   * and distinguish mismatched parts from a release with the wrong digest.
+   * Returns whether the bytes so far, including the skipped ones, are the complete artifact. With it, a fetch can
+   * finish as soon as they are. It can also distinguish parts that do not fit together from a release with the wrong
+   * digest.
    */
   readonly isWhole?: () => boolean;
 }
@@ -47,7 +51,7 @@ export interface IndexedArtifact {
   readonly index: BlockIndex;
   /** Yields the bytes from `start` up to `end`. Throws like {@link Fetcher.fetch}. */
   read(start: number, end: number): AsyncIterable<Uint8Array>;
-  /** Whether a read has yielded anything yet. */
+  /** Whether the server is known to serve ranges, because `read` has yielded some bytes. */
   servesRanges(): boolean;
   /** Whether time has run out or the download was canceled. */
   hasEnded(): boolean;
@@ -65,9 +69,9 @@ export interface Fetcher {
    */
   fetch(request: FetchRequest, signal: AbortSignal): AsyncIterable<Uint8Array>;
   /**
-   * Downloads the artifact's block index, under the same rules.
+   * Downloads the artifact's block index, under the same rules as `fetch`. The result can read ranges of the artifact.
    *
-   * @throws {FleetError} if there is no usable one
+   * @throws {FleetError} if there is no usable index
    */
   openIndexed?(request: FetchRequest, signal: AbortSignal): Promise<IndexedArtifact>;
 }
@@ -84,7 +88,7 @@ type Send = TransferSource["send"];
 /** A resolved URL: how to request the artifact and its block index. */
 interface Location {
   readonly maxBytes: number;
-  /** Requests the artifact as part of a run. */
+  /** Returns the function that requests the artifact, using the clients and time limits of `run`. */
   sender(run: FetchRun): Send;
   findIndex(): Promise<Send>;
 }
@@ -141,8 +145,8 @@ function createFetcher(schemes: readonly string[], options: FetchOptions, locato
       try {
         return await open().catch(async (error) => {
           if (!mayBeOutage(error)) throw error;
-          // The failure may be an outage, which must not cause a download of the whole artifact. So this waits for the
-          // artifact's first byte, for as long as a download would.
+          // The index may have failed because of an outage, which must not cause a download of the whole artifact. So
+          // wait for the artifact's first byte, for as long as a download would, and then try the index again.
           await Array.fromAsync(transferSlice({ run, send: (await locate(run)).sender(run) }, 0, 1));
           return await open();
         });
@@ -205,7 +209,7 @@ const httpsLocator: Locator = ({ url, maxBytes }, subject) => {
   if (URL.parse(url)?.protocol !== "https:") {
     throw fetchError(subject, "E_FETCH_URL", "only https is supported", "policy");
   }
-  // The query stays, because its token may cover the whole folder.
+  // The index's URL keeps the artifact's query, because a token in the query may be valid for the whole folder.
   const indexUrl = new URL(url);
   indexUrl.pathname += BLOCK_INDEX_SUFFIX;
   const get = (run: FetchRun, url: string): Send => (headers, connection) =>

@@ -27,7 +27,10 @@ import { cancelOnAbort } from "../http/response_body.ts";
 export const FETCH_READ_BYTES = 64 * 1_024;
 /** Bytes that a connection must deliver to count as progress: less than a packet does not show that the link works. */
 export const FETCH_PROGRESS_MIN_BYTES = 1_024;
-/** Buffer size of a delta download, in bytes: it has several sources, and must fit in a whole download's memory. */
+/**
+ * Buffer size of a delta download (one that reuses blocks that the device has), in bytes. It reads from several
+ * sources, and must need no more memory than a full download.
+ */
 export const DELTA_CHUNK_BYTES = 256 * 1_024;
 /** A link that fills a chunk within this time, in ms, is limited by the processor rather than by the network. */
 const FAST_CHUNK_MS = 100;
@@ -38,7 +41,9 @@ export interface TransferSource {
   readonly maxBytes: number;
   /** Bytes already downloaded. */
   readonly offsetBytes: number;
-  /** Whether only the bytes up to `maxBytes` are wanted, so that the whole artifact is no substitute. */
+  /**
+   * Whether only a range that ends at `maxBytes` is wanted. A response with the whole artifact is then not accepted.
+   */
   readonly isSlice?: boolean;
   /**
    * Maximum size of the chunks. If set, chunks are always filled by small reads, so a broken connection loses no bytes
@@ -49,7 +54,7 @@ export interface TransferSource {
   readonly progressMinBytes?: number;
   /** Sends the request with these extra headers. Aborting `connection` closes it. */
   send(headers: Readonly<Record<string, string>>, connection: AbortController): Promise<Response>;
-  /** Whether the bytes so far are the artifact. Without it, any complete response is accepted. */
+  /** Returns whether the bytes so far are the complete artifact. If undefined, any complete response is accepted. */
   readonly isWhole: (() => boolean) | undefined;
 }
 
@@ -59,7 +64,10 @@ interface Transfer extends FetchSubject {
   offsetBytes: number;
   /** Whether the bytes come from more than one response, counting earlier fetches. */
   hasSeveralParts: boolean;
-  /** How many {@link POSSIBLE_REFUSALS} have come since the last usable response. */
+  /**
+   * How many server errors that may mean a refused range ({@link POSSIBLE_REFUSALS}) have come since the last usable
+   * response.
+   */
   serverErrors: number;
 }
 
@@ -301,7 +309,9 @@ export interface BodyPlan {
   readonly isPage: boolean;
 }
 
-/** The server errors with which some hosts and gateways answer every range. */
+/**
+ * The HTTP server errors that may mean a refused range: some hosts and gateways answer every range request with one.
+ */
 const POSSIBLE_REFUSALS: ReadonlySet<number> = new Set([500, 501, 502]);
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308]);
 

@@ -23,10 +23,10 @@
 import { type FailureClass, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { backoffMs, type BackoffOptions } from "../deadline.ts";
 
-/** What an error is about: "Cannot <action> <shownUrl>". */
+/** The action and URL that an error message names, as in "Cannot <action> <shownUrl>". */
 export interface FetchSubject {
   readonly shownUrl: string;
-  /** Default `fetch`. */
+  /** The verb in the error message. Default `fetch`. */
   readonly action?: string;
 }
 

@@ -26,8 +26,8 @@ export const FETCH_STALL_TIMEOUT_MS = 30_000;
  */
 export const FETCH_OUTAGE_MAX_MS = 30 * 60_000;
 /**
- * The number of consecutive retries that fill {@link FETCH_OUTAGE_MAX_MS}, since a pause lasts half of its ceiling on
- * average.
+ * How many retries in a row it takes to wait out {@link FETCH_OUTAGE_MAX_MS}. A pause lasts half of its maximum on
+ * average, hence the factor of 2.
  */
 export const FETCH_OUTAGE_RESUMES_MAX = 2 * FETCH_OUTAGE_MAX_MS / FETCH_RESUME_MAX_MS;
 
@@ -63,7 +63,10 @@ export interface FetchOptions {
   readonly clock?: Clock;
   /** Time limit of the whole run. Default {@link HTTPS_REQUEST_TIMEOUT_MS}. */
   readonly limitMs?: number;
-  /** Whether progress renews `limitMs`, and raises it to {@link FETCH_OUTAGE_MAX_MS}. Default false. */
+  /**
+   * If true, each sign of progress restarts the time limit `limitMs`, and raises it to {@link FETCH_OUTAGE_MAX_MS}.
+   * Default false.
+   */
   readonly followsProgress?: boolean;
   /** Default `harmony-fleet-updater`. */
   readonly userAgent?: string;

@@ -115,7 +115,8 @@ export function createClientThrough(
   proxyUrl: string | undefined,
   options: Parameters<typeof Deno.createHttpClient>[0],
 ): Deno.HttpClient {
-  // The runtime reads NO_PROXY here, with different rules, and has no option to bypass a proxy.
+  // Deno has no option to bypass a proxy, and applies NO_PROXY by its own rules when it creates a client. So override
+  // that variable for the duration of the call.
   const exceptions = environment("NO_PROXY");
   // For the runtime, "*" matches only names, not addresses.
   Deno.env.set("NO_PROXY", proxyUrl === undefined ? "*,0.0.0.0/0,::/0" : "");

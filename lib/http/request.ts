@@ -22,7 +22,10 @@ export interface ServerRequest {
   readonly timeoutMs?: number;
 }
 
-/** The share of the connect timeout after which a test connection is opened. */
+/**
+ * When a request is still unanswered after this share of the connect timeout, a test connection checks whether the host
+ * can be reached.
+ */
 const PROBE_AFTER_SHARE = 2 / 3;
 
 /**
@@ -82,7 +85,7 @@ async function watchConnectTimeout(
   try {
     await withDeadline(connectTimeoutMs - probeAfterMs, "connect", (signal) => tryConnection(url, signal), options);
   } catch (error) {
-    // The request itself reports any other failure.
+    // Only a timeout of the test connection counts. The real request reports any other failure itself.
     if (isFleetError(error, "E_DEADLINE")) {
       return fetchError(run, "E_FETCH_TIMEOUT", `no connection within ${connectTimeoutMs} ms`, "environment");
     }
@@ -107,7 +110,7 @@ export async function requestWhole(run: FetchRun, request: ServerRequest, maxByt
   using _ = onAbort(run.signal, () => connection.abort(run.signal.reason));
   try {
     const response = await openResponse(run, request, connection);
-    // No registry answers with HTML.
+    // A registry never answers with HTML, so this is some other web page, such as a captive portal's.
     if (response.status === 200 && isPage(response.headers)) throw pageError(run);
     const late = fetchError(run, "E_FETCH_TIMEOUT", `no answer within ${run.stallTimeoutMs} ms`, "environment");
     const bytes = await withDeadline(run.stallTimeoutMs, "read an answer", (signal) => {

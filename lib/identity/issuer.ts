@@ -50,9 +50,9 @@ export function issuerEndpoint(issuer: string, path: string): string {
 export interface IssuerResponse {
   readonly status: number;
   readonly bytes: Uint8Array;
-  /** The issuer's clock; NaN without a `Date` header. */
+  /** The issuer's time from the `Date` header, in ms since the epoch. NaN if there is no such header. */
   readonly dateMs: number;
-  /** From `Retry-After`. */
+  /** How long the `Retry-After` header asks the client to wait, in ms. */
   readonly retryAfterMs: number | undefined;
 }
 

@@ -64,7 +64,7 @@ function parseRsaKey(pem: string): KeyObject {
     const key = createPrivateKey(pem);
     if (key.asymmetricKeyType === "rsa") return key;
   } catch {
-    // The runtime's message would not help.
+    // Replace the runtime's unhelpful error with the one below.
   }
   throw decodeError("key", "is not an unencrypted RSA private key in PEM format");
 }
@@ -86,7 +86,10 @@ export interface AccessToken {
 /** Issuers refuse an assertion from the future, so it is backdated. */
 const ASSERTION_BACKDATE_S = 20;
 const ASSERTION_LIFETIME_S = 300;
-/** A difference between the clocks that may explain a refusal. */
+/**
+ * If the device's clock differs from the issuer's by more than this, in ms, that may be why the issuer has refused a
+ * token request.
+ */
 const SUSPECT_SKEW_MS = 10_000;
 
 const tokenResponse = object({
@@ -136,7 +139,7 @@ function refusalText({ bytes, status }: IssuerResponse): string {
 
 interface TokenEndpoint {
   readonly url: string;
-  /** Added to an error, if the URL is only a guess. */
+  /** Text to append to an error message. It is set if the URL is only a guess. */
   readonly hint?: string;
 }
 
@@ -180,7 +183,8 @@ export async function requestToken(
   try {
     ({ url, hint = "" } = await findTokenEndpoint(settings, signal));
     let response = await ask(nowMs);
-    // A wrong clock must not lock a device out, so it tries again with the issuer's time.
+    // After a refusal, try again with the issuer's time if the clocks differ, so that a wrong clock cannot lock a
+    // device out.
     const isBusy = response.status === 429 || response.retryAfterMs !== undefined;
     if (response.status !== 200 && !isBusy && Math.abs(response.dateMs - nowMs) > SUSPECT_SKEW_MS) {
       response = await ask(response.dateMs);

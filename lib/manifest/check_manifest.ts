@@ -118,15 +118,15 @@ export function checkManifest(value: unknown, base: string): ManifestResult {
   ];
   if (problems.length > 0) return { ok: false, problems };
   const { apiVersion, metadata: { creationTimestamp: _, ...metadata }, spec } = decoder(value, base);
-  // The decoder's defaults must not overwrite what a command has set.
+  // Drop the defaults of fields that commands set, such as `paused`, so that applying the manifest does not reset them.
   const commandFields = Object.keys(KIND_RULES[kind].commandFields?.(undefined) ?? {});
   const kept = Object.entries(spec as object).filter(([name]) => name in written.spec || !commandFields.includes(name));
   return { ok: true, resource: { apiVersion, kind, metadata, spec: Object.fromEntries(kept) as unknown } as Manifest };
 }
 
 /**
- * Applies the kind's `specProblems`. Those rules take a decoded spec, so they find nothing while any of its values is
- * invalid.
+ * Checks a spec against the extra rules of its kind (`specProblems`). The rules need a decoded spec, so they find
+ * nothing while any of its values is invalid.
  */
 function ruleProblems<K extends ResourceKind>(kind: K, written: unknown, path: string): ManifestProblem[] {
   const { spec: decode, specProblems } = KIND_RULES[kind];

@@ -1,5 +1,6 @@
 /**
- * What a manifest of each kind must meet. The kinds' definitions in `fleet/` extend these rules.
+ * The rules that a manifest must meet, for each kind of resource. The kinds' definitions in `fleet/` extend these
+ * rules.
  *
  * @module
  */
@@ -65,8 +66,8 @@ export const KIND_RULES: { readonly [K in ResourceKind]: KindRules<SpecOf[K]> } 
   FleetDeployment: {
     name: resourceName,
     spec: fleetDeploymentSpec,
-    // These fields have no defaults, so that applying a manifest that was stored before these fields existed changes
-    // nothing.
+    // The fields that commands set have no defaults here. A resource that was stored before these fields existed thus
+    // stays unchanged when its manifest is applied again.
     commandFields: (stored) =>
       defined({
         revision: stored?.revision,

@@ -18,7 +18,7 @@
 export function nearestName(name: string, known: readonly string[]): string | undefined {
   const wanted = normalizeName(name);
   let nearest: string | undefined;
-  // A third of the letters may be wrong: more would turn one word into another.
+  // Allow at most a third of the letters to be wrong. With more, the suggestion would be a different word.
   let best = Math.max(1, Math.floor(wanted.length / 3)) + 1;
   for (const candidate of known) {
     const distance = editDistance(wanted, normalizeName(candidate));

@@ -121,7 +121,7 @@ function numberOf(text: string): string | number {
 }
 
 function normalizeText(text: string): string {
-  // The lookbehind keeps this linear on long runs of inner whitespace.
+  // The lookbehind keeps the regular expression from taking quadratic time on long runs of inner whitespace.
   const trimmed = text.replace(/^[ \t\r\n]+|(?<![ \t\r\n])[ \t\r\n]+$/g, "");
   return SHA256_REGEXP.exec(trimmed)?.[1]?.toLowerCase() ?? trimmed;
 }

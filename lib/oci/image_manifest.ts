@@ -23,7 +23,7 @@ const DOCKER_CONFIG_TYPE = "application/vnd.docker.container.image.v1+json";
 const OCI_CONFIG_TYPE = "application/vnd.oci.image.config.v1+json";
 const IMAGE_TYPES = [OCI_MANIFEST_TYPE, DOCKER_MANIFEST_TYPE, OCI_INDEX_TYPE, DOCKER_INDEX_TYPE];
 
-/** The variant that every processor of an architecture runs. */
+/** The baseline CPU variant of each architecture, whose images run on every processor of that architecture. */
 const BASE_VARIANTS: Readonly<Record<string, string>> = { amd64: "v1", arm64: "v8" };
 
 export interface ImageManifest {

@@ -18,7 +18,7 @@ export type Challenge =
   | { readonly kind: "bearer"; readonly realm: string; readonly service?: string; readonly scope?: string };
 
 const TOKEN_SOURCE = "[!#$%&'*+.^_`|~\\w-]+";
-/** Leading separators, an optional scheme, and one parameter. */
+/** Matches one part of a `WWW-Authenticate` header: leading separators, an optional scheme, and one parameter. */
 const PART_REGEXP = new RegExp(
   `[\\s,]*(?:(${TOKEN_SOURCE})[ \\t]+)?(${TOKEN_SOURCE})[ \\t]*=[ \\t]*(?:"((?:[^"\\\\]|\\\\.)*)"|(${TOKEN_SOURCE}))`,
   "y",

@@ -96,7 +96,7 @@ export class RegistrySession {
     this.#authorization = options.authorization ?? {};
   }
 
-  /** The same session, with its token, under another run's deadline. */
+  /** Returns a session that shares this one's token, but uses the clients and deadline of `run`. */
   within(run: FetchRun): RegistrySession {
     return new RegistrySession(run, this.#reference, { ...this.#options, authorization: this.#authorization });
   }
@@ -152,7 +152,8 @@ export class RegistrySession {
       const { document } = this.#decode(tag, response);
       return document.kind === "index" ? document.entries.filter((entry) => entry.artifactType === artifactType) : [];
     };
-    // A registry without the API should answer 404. Some refuse, redirect to a web page, or always list nothing.
+    // Try the referrers API first. A registry without it should answer 404, but some refuse, redirect to a web page, or
+    // always list nothing.
     let failure: unknown;
     const listed = await list(`referrers/${digest}?artifactType=${encodeURIComponent(artifactType)}`).catch((error) => {
       if (!ANSWER_CODES.some((code) => isFleetError(error, code)) || error instanceof BusyError) throw error;
@@ -161,7 +162,8 @@ export class RegistrySession {
     });
     if (listed.length > 0) return listed;
     const tagged = await list(`manifests/${tag}`);
-    // A registry that has the API has no such tag, and may answer next time.
+    // If the referrers API failed temporarily, a missing tag proves nothing, because a registry with that API has no
+    // such tag. Throw, so that the API can be tried again.
     if (tagged.length === 0 && isRetryable(failure)) throw failure;
     return tagged;
   }
@@ -309,7 +311,8 @@ export class RegistrySession {
   async #requestToken(challenge: Extract<Challenge, { kind: "bearer" }>): Promise<string> {
     const { actions = "pull" } = this.#options;
     const scope = `repository:${this.#reference.repository}:${actions}`;
-    // The challenge covers only this request, and a pull token is refused for a repository that does not exist yet.
+    // For a push, ask for the push scope instead of the challenge's. The challenge covers only the current request, and
+    // a pull token is refused for a repository that does not exist yet.
     const asked = tokenUrl(actions === "pull" ? challenge : { ...challenge, scope }, scope, this.#isInsecure);
     if ("problem" in asked) {
       throw fetchError(this.#run, "E_FETCH_LOGIN", `the registry's challenge is unusable: ${asked.problem}`, "policy");
@@ -338,7 +341,7 @@ async function discard(response: Response): Promise<void> {
 type RedirectTarget =
   | { readonly kind: "none" }
   | { readonly kind: "follow"; readonly url: string }
-  /** `problem` completes "redirects its blob …". */
+  /** A redirect that must not be followed. `problem` completes the message "redirects its blob …". */
   | { readonly kind: "refused"; readonly problem: string };
 
 /** Redirects that repeat the same request: 303 changes it, and 300 and 305 have no single target. */

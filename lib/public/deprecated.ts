@@ -1,8 +1,8 @@
 /**
- * Tuning numbers that earlier releases exported. They are no contract: each is frozen at the value that it had, and
- * the programs do not read it. Nothing is ever added here.
+ * Tuning constants that earlier releases exported. Each is frozen at the value that it had, and the programs do not
+ * read it, so it promises nothing about their behaviour. Nothing is ever added here.
  *
- * The first tag makes editors list a name last, and the second keeps it out of `deno doc`.
+ * The `deprecated` tag makes editors list a name last, and the `ignore` tag keeps it out of `deno doc`.
  *
  * @module
  */

@@ -43,7 +43,7 @@ export interface DeviceLedger {
   readonly run: SystemUpgradeStatus | null;
   /** How the runs ended, oldest first. Includes `run` once it has ended. The updater drops expired entries. */
   readonly entries: readonly LedgerEntry[];
-  /** The boot in which packages were changed. A reboot is due if the device is still in that boot. */
+  /** The ID of the boot during which packages were changed. A reboot is due while the device still has this boot ID. */
   readonly rebootOwedBootId?: string;
 }
 
@@ -84,14 +84,15 @@ async function readBody<T>(
   reader: JournalReader<T>,
 ): Promise<T | null> {
   if (source instanceof Uint8Array) return decodeJournal(source, reader).body;
-  // Programs without a type checker pass a URL, or the file's text.
+  // Catch a mistake of callers without a type checker: passing a URL, or the file's text, instead of a path.
   if (typeof source !== "string" || source.startsWith('{"')) {
     throw new TypeError(`Cannot read the ${name}: pass the file's path as a string, or its bytes as a Uint8Array`);
   }
   const record = { name, path: source, maxBytes: reader.maxBytes };
   const bytes = await readRecord(osFileSystem, record).catch(explainDenoPermission);
   if (bytes !== null) return decodeJournal(bytes, reader).body;
-  // The updater makes its folder when it first starts. A mistyped path must not look like a device without upgrades.
+  // A missing file counts as empty only at the updater's usual path, in the folder that it creates at its first start.
+  // A mistyped path must not look like a device without upgrades.
   const { directory } = splitPath(source);
   const isUpdatersPath = source.endsWith(managedPaths()[name]) && await osFileSystem.stat(directory) !== null;
   if (!isUpdatersPath) throw errnoError("ENOENT", `read the ${name} ${source}`);

@@ -81,7 +81,7 @@ export class FleetCache {
     this.deviceWatch = new WatchProgress(clock);
   }
 
-  /** Devices with a resource or any document. */
+  /** The IDs of all devices that have a Device resource or any document in the cache. */
   get deviceIds(): Iterable<string> {
     return this.#devices.keys();
   }
@@ -262,7 +262,7 @@ export class FleetCache {
     }
   }
 
-  /** The ids of the devices that match. Scans the whole fleet. */
+  /** The IDs of the devices for which `matches` returns true. Scans the whole fleet. */
   idsWhere(matches: (record: DeviceRecord) => boolean): Set<string> {
     return new Set(this.#devices.values().filter(matches).map(({ id }) => id));
   }

@@ -39,7 +39,7 @@ export interface LoginEvidence {
 }
 
 export type LoginStep =
-  /** The client learns nothing but that its login has failed. */
+  /** Refuses the login. The client learns only that its login has failed, not the reason. */
   | { readonly action: "refuse"; readonly reason: "UnknownJoinToken" | "UnknownDevice" | "BadSignature" }
   | { readonly action: "tellRevoked" | "relist" | "useKnownRecord" | "join" };
 

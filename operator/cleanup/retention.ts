@@ -25,7 +25,7 @@ import { trimHistory } from "./trim_history.ts";
  */
 export const MARKER_MIN_AGE_MS = 15 * 60_000;
 
-/** Whether the entry of a key must stay. */
+/** Tells whether the cleanup must keep a key's entry. */
 export type IsNeeded = (key: string) => boolean;
 
 /** What the periodic cleanup must keep in one NATS bucket. The callbacks are called again for each cleanup. */

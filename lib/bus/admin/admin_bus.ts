@@ -35,7 +35,7 @@ type Setting = keyof StreamConfig;
 /** Settings that the server refuses to change, or whose change would lose data. */
 const FIXED_SETTINGS: ReadonlySet<Setting> = new Set(["storage", "retention", "max_consumers", "deny_delete"]);
 
-/** {@link connectBus} for a program that manages buckets. */
+/** Connects to NATS like {@link connectBus}, and returns a bus that can also manage buckets. */
 export async function connectAdminBus(options: BusOptions): Promise<AdminBus> {
   return new AdminBus(await connectBus(options));
 }
@@ -78,7 +78,8 @@ export class AdminBus extends NatsBus implements BusAdmin {
       }
       this.unavailable.delete(spec.name);
       const have = info.config;
-      // Heartbeats work in either storage, and only an administrator may replace their bucket.
+      // Leave the heartbeat bucket in memory or on disk, wherever it is now. Both work, and moving it means replacing
+      // it, which only an administrator may do.
       if (spec.name === BUCKETS.deviceHeartbeat) want.storage = have.storage;
       // A crowded bucket is not shrunk, because the server would drop the oldest values to fit a smaller size. The
       // margin is for writes that are under way.
@@ -95,7 +96,7 @@ export class AdminBus extends NatsBus implements BusAdmin {
       const what = `update bucket ${spec.name} (${changed.join(", ")})`;
       if (changed.length === 0) continue;
       const update = { spec, what, send: () => this.#update(streams, want) };
-      // A bucket that shrinks goes first: a new one may need its space.
+      // Shrink buckets before the other changes, because a new bucket may need the space that this frees.
       if (maxBytes < have.max_bytes) changes.unshift(update);
       else changes.push(update);
     }
@@ -108,17 +109,17 @@ export class AdminBus extends NatsBus implements BusAdmin {
         if (!spec.optional) {
           throw busError("E_BUS_FULL", `${error.message}; ${spaceAdvice(specs, fleetSize, replicas)}`);
         }
-        // An optional bucket that already exists stays in use at its present size, and `fleetctl status` says when it
-        // fills up.
+        // The server has no room for this optional bucket. If it already exists, it stays in use at its present size,
+        // and `fleetctl status` says when it fills up.
         if (isNew) this.unavailable.add(spec.name);
       }
     }
   }
 
   /**
-   * Updates a stream's configuration. Another client's consumer can make the server refuse the consumer limit that
-   * marks a stream as republishing (see `republish.ts`). The update is then repeated without that mark, and agents
-   * merely keep their consumers.
+   * Updates a stream's configuration. The configuration may have a consumer limit that signals to agents that the
+   * stream announces its writes (see `republish.ts`). Another client's consumer can make the server refuse that limit.
+   * The update is then repeated without it, and agents merely go on using consumers.
    */
   async #update(streams: StreamAPI, want: Partial<StreamConfig> & { name: string }): Promise<void> {
     try {
@@ -133,7 +134,8 @@ export class AdminBus extends NatsBus implements BusAdmin {
 
   #call<T>(what: string, send: () => Promise<T>): Promise<T> {
     const rethrow = (error: Error): never => {
-      // The package wraps the refusal of an account without JetStream.
+      // If the account has no JetStream, the NATS package wraps the server's refusal in another error, so check the
+      // cause too.
       const refusal = [error, error.cause].find((each) => each instanceof JetStreamApiError);
       throw refusal === undefined ? error : apiError(refusal.apiError(), what);
     };
@@ -183,10 +185,10 @@ export function bucketStreamConfig(
     max_msgs: -1,
     // In ns; 0 means no expiry.
     max_age: (spec.maxAgeS ?? 0) * 1e9,
-    // The server's default limit applies, and the operator cannot raise it here. nats-server 2.10 refuses to change
-    // this setting, and operators of 0.1.0 refuse a bucket in which it differs.
+    // Leave the number of consumers at the server's default limit. It cannot be raised here: nats-server 2.10 refuses
+    // to change this setting, and version 0.1.0 of the operator refuses a bucket in which it differs.
     max_consumers: -1,
-    // With `old`, a full bucket would silently drop other devices' documents.
+    // A full bucket refuses new writes. With `old`, it would silently drop other devices' documents instead.
     discard: "new",
     allow_direct: true,
     allow_rollup_hdrs: false,
@@ -195,7 +197,10 @@ export function bucketStreamConfig(
   };
 }
 
-/** The settings that differ: those that an update can change, and those that it cannot. */
+/**
+ * Lists the stream settings that differ between `have` and `want`. An update can alter those in `changed`, but not
+ * those in `fixed`.
+ */
 export function compareStreamConfig(
   have: Partial<StreamConfig>,
   want: Partial<StreamConfig>,

@@ -15,7 +15,7 @@ export class NatsBucketSpace implements BucketSpace {
   readonly #core: BusCore;
   readonly #unavailable: ReadonlySet<BucketName>;
 
-  /** @param unavailable Buckets not to ask about: the server logs every refusal */
+  /** @param unavailable Buckets that must not be queried, because the server would refuse each request and log it */
   constructor(core: BusCore, unavailable: ReadonlySet<BucketName> = new Set()) {
     this.#core = core;
     // A read-only login gets no answer at all to a request that it may not make.
@@ -61,8 +61,8 @@ export class NatsBucketSpace implements BucketSpace {
     if (key.split(".").some((token) => token === "*" || token === ">")) return false;
     const what = `purge ${bucket}/${key}`;
     const filter = keySubject(bucket, key);
-    // The entry is read first. A recreated bucket counts revisions from 1 again, so the purge below could remove its
-    // new values.
+    // First check that this revision still holds the expected entry. A recreated bucket counts revisions from 1 again,
+    // so the purge below could otherwise remove new values.
     const request = { subject: apiSubject("MSG.GET", bucket), what, data: JSON.stringify({ seq: revision }) };
     const { error, message } = parseJsonAnswer(await this.#core.request(request), what);
     if (error?.err_code === API_ERROR.messageNotFound) return false;
@@ -78,7 +78,7 @@ export class NatsBucketSpace implements BucketSpace {
     const what = `enlarge bucket ${bucket}`;
     const info = await this.#core.apiCall(apiSubject("INFO", bucket), null, what);
     const { config } = info as { config: { max_bytes: number } };
-    // The server would drop the oldest values to fit a smaller size.
+    // Never shrink the bucket, because the server would drop the oldest values to fit a smaller size.
     if (config.max_bytes <= 0 || config.max_bytes >= maxBytes) return;
     await this.#core.apiCall(apiSubject("UPDATE", bucket), { ...config, max_bytes: maxBytes }, what);
   }

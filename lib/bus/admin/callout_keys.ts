@@ -26,13 +26,17 @@ export function newCalloutSeed(kind: CalloutKeyKind): string {
   return new TextDecoder().decode(KINDS[kind].create().getSeed());
 }
 
-/** The public key for the server's configuration. @throws {Error} unless the seed is valid and of that kind */
+/**
+ * Derives the public key from a seed, for use in the NATS server's configuration.
+ *
+ * @throws {Error} unless the seed is valid and of the given `kind`
+ */
 export function calloutPublicKey(kind: CalloutKeyKind, seed: string): string {
   const { name, seedPrefix } = KINDS[kind];
   try {
     if (seed.trim().startsWith(seedPrefix)) return publicNkeyOf(seed.trim());
   } catch {
-    // Reported below.
+    // An invalid seed is reported by the error below.
   }
   throw new Error(`it is not the seed of ${name} nkey: 58 characters that start with ${seedPrefix}`);
 }
@@ -56,7 +60,7 @@ export class SigningKey {
   }
 }
 
-/** A sealed message is this version, a nonce and a NaCl box. */
+/** The version tag that starts an encrypted message. A nonce and a NaCl box follow it. */
 const SEAL_VERSION = Buffer.from("xkv1");
 const BOX_OFFSET = SEAL_VERSION.length + nacl.box.nonceLength;
 const CURVE_KEY_REGEXP = /^X[A-Z2-7]{55}$/;

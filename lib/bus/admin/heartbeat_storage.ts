@@ -20,10 +20,10 @@ export function heartbeatStorage(replicas: number): Storage {
 }
 
 /**
- * Replaces the bucket with an empty one in the other storage, because a server cannot convert a bucket. To operators and
- * agents, that looks like the restart of a single server.
+ * Moves the heartbeat bucket to memory or to disk. A server cannot convert a bucket, so this replaces it with an empty
+ * one. To operators and agents, that looks like the restart of a single server.
  *
- * @returns false if the bucket has that storage already
+ * @returns false if the bucket already uses `storage`
  */
 export async function moveHeartbeats(core: Pick<BusCore, "apiCall">, storage: Storage): Promise<boolean> {
   const call = (verb: string, body: object | null) =>
@@ -42,7 +42,8 @@ export async function moveHeartbeats(core: Pick<BusCore, "apiCall">, storage: St
   try {
     await call("CREATE", { ...config, storage });
   } catch (error) {
-    // The servers may have no room in the other storage, and no operator works without the bucket.
+    // The servers may have no room in the new storage. Recreate the bucket as it was, because no operator works without
+    // it.
     await call("CREATE", config).catch(() => {});
     throw error;
   }

@@ -52,7 +52,7 @@ async function offersTls(socket: Socket, signal: AbortSignal): Promise<boolean> 
 
 function earliestEndMs(leaf: DetailedPeerCertificate): number | undefined {
   const chain = new Set([leaf]);
-  // A root is its own issuer.
+  // The loop ends at the root certificate, which is its own issuer and so adds nothing to the set.
   for (const { issuerCertificate } of chain) if (issuerCertificate) chain.add(issuerCertificate);
   const ends = [...chain].map(({ valid_to }) => Date.parse(valid_to)).filter(Number.isFinite);
   return ends.length === 0 ? undefined : Math.min(...ends);

@@ -11,13 +11,13 @@ import { certificateExpiryMs } from "./server_certificate.ts";
 import { readStreamFacts } from "./stream_archive.ts";
 
 /**
- * The silence after which a replica counts as offline, in ns. A leader hears from its replicas every second, and
- * considers its quorum lost after the same time.
+ * How long a replica must be silent to count as offline, in ns. A leader hears from its replicas every second, and
+ * considers its quorum lost after this much silence too.
  */
 const SILENT_AFTER_NS = 10e9;
 /**
- * A cluster marks a crashed server offline within four minutes. If a replica is silent for longer than this, in ns, and
- * is not marked, its server is running and still answers devices.
+ * The time within which a cluster marks a crashed server offline, in ns: four minutes plus a margin. If a replica is
+ * silent for longer and is not marked, its server is running and still answers devices.
  */
 const MARKED_WITHIN_NS = 300e9;
 
@@ -61,7 +61,7 @@ export class NatsServerFacts implements ServerFacts {
   readonly #core: BusCore;
   readonly #unavailable: ReadonlySet<BucketName>;
 
-  /** @param unavailable Buckets not to ask about: the server logs every refusal */
+  /** @param unavailable Buckets that must not be queried, because the server would refuse each request and log it */
   constructor(core: BusCore, unavailable: ReadonlySet<BucketName>) {
     this.#core = core;
     this.#unavailable = unavailable;

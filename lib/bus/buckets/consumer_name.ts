@@ -1,5 +1,5 @@
 /**
- * Names a consumer.
+ * Generates the names of JetStream consumers.
  *
  * @module
  */
@@ -8,7 +8,7 @@ import { randomBytes } from "node:crypto";
 /**
  * The size of the random part of a consumer's name. The name must be unguessable, because permissions restrict a
  * consumer's filter and not its name. It should also be short: the server repeats it in the control line of every
- * message, which the package parses byte by byte.
+ * message, which the NATS package parses byte by byte.
  */
 const RANDOM_BYTES = 12;
 

@@ -25,7 +25,10 @@ const DOT = 0x2e;
 const ZERO = 0x30;
 const DIGITS_MAX = 15;
 
-/** The offset of the numbers in a consumer's reply subjects, which never changes; -1 for any other subject. */
+/**
+ * Finds where the numbers start in the reply subject of a delivered message. The offset is the same for all messages of
+ * one consumer. Returns -1 if the subject is not from this consumer.
+ */
 export function deliveryStart(reply: string, consumer: string): number {
   if (!reply.startsWith(PREFIX)) return -1;
   const at = reply.indexOf(`.${consumer}.`, PREFIX.length);
@@ -116,11 +119,12 @@ export class CatchUpDetector {
     this.#asking = true;
     try {
       const newest = await this.#askNewest();
-      // Keep the lowest answer: under steady writes the target would otherwise keep moving.
+      // Keep the lowest revision that the server has answered with. Under steady writes, the target would otherwise
+      // keep moving.
       this.#target = Math.min(this.#target, newest);
       if (!this.#ended && this.#lastRevision >= this.#target) this.#finish();
     } catch {
-      // The next idle heartbeat retries.
+      // Ignore the failure. The server's next idle heartbeat triggers another try.
     } finally {
       this.#asking = false;
     }

@@ -21,9 +21,9 @@ import { republishes } from "./republish.ts";
 import { untilConnected, watchKeys } from "./watch.ts";
 
 /**
- * Longest times between a device's rereads of a bucket, in watch heartbeat intervals. A lost notice delays a change by
- * at most this long. The times start at 5 minutes after a change, and double up to an hour, or 6 hours on a metered
- * link.
+ * The longest times between a device's periodic rereads of a bucket, in watch heartbeat intervals. If the notice of a
+ * change is lost, the next reread finds the change. The time is 5 minutes after a change, and then doubles up to an
+ * hour, or 6 hours on a metered link.
  */
 const REREAD_HEARTBEATS = { first: 10, atRest: 120, metered: 720 };
 
@@ -31,7 +31,7 @@ interface DeviceWatchSource extends KeyRange {
   readonly read: ReadKeys;
 }
 
-/** Implements `KvBucket.watch` for a filter that `hasNotices` accepts. */
+/** Implements `KvBucket.watch` for a device's own keys, whose writes the bucket can announce (see `hasNotices`). */
 export class DeviceWatch {
   readonly #core: BusCore;
   readonly #source: DeviceWatchSource;
@@ -39,7 +39,7 @@ export class DeviceWatch {
   /** Controls the current listing and the changes that follow it. Aborting it starts a new listing. */
   #round = new AbortController();
   #isDenied = false;
-  /** Whether the bucket was found to republish after the last listing by a consumer. */
+  /** Whether the bucket announces its writes to devices. This is checked after each listing by a consumer. */
   #republishes = false;
 
   constructor(core: BusCore, source: DeviceWatchSource) {
@@ -81,7 +81,7 @@ export class DeviceWatch {
         }
         if (ended.aborted) return;
         onLoss?.();
-        // Replicas that disagree must not cause listings in a tight loop.
+        // Pause before listing again, so that replicas that disagree cannot cause listings in a tight loop.
         await pause(systemClock, backoffMs(0, core.options.backoff), ended);
       }
     } finally {
@@ -99,7 +99,8 @@ export class DeviceWatch {
       for (const entry of entries) yield { kind: "entry", entry };
       yield { kind: "current" };
     }
-    // A server without JetStream of its own passes requests on, perhaps to a cluster.
+    // The listing may be out of date if it came from a cluster. A server without JetStream of its own counts too,
+    // because it may pass requests on to a cluster.
     const mayLag = this.#core.clustered || this.#core.serverInfo?.jetstream !== true;
     for await (const entry of this.#follower.followChanges(round.signal, mayLag)) yield { kind: "entry", entry };
   }
@@ -112,10 +113,11 @@ export class DeviceWatch {
       try {
         return await this.#follower.repeatListing();
       } catch (error) {
-        // The caller falls back to a consumer, which retries and reports a failure that lasts.
+        // After any error but a timeout, the caller lists with a consumer instead, which retries and reports a lasting
+        // failure.
         if (!isFleetError(error) || error.code !== "E_BUS_TIMEOUT") break;
-        // The read is retried, because an overloaded server would never recover if a whole fleet asked it for consumers
-        // instead.
+        // Retry the read after a timeout. An overloaded server would never recover if a whole fleet asked it for
+        // consumers instead.
         this.#core.emit({ kind: "error", message: error.message });
         await retries.pause(signal);
       }
@@ -144,8 +146,8 @@ export class DeviceWatch {
   }
 
   /**
-   * Aborts the consumer once the bucket republishes. It keeps asking, because an operator may update the bucket at any
-   * time.
+   * Stops the consumer once the bucket announces its writes, which makes the consumer unnecessary. It asks the server
+   * repeatedly, because an operator may turn the announcements on at any time.
    */
   async #abortOnceRepublished(consuming: AbortController): Promise<void> {
     const backoff = new Backoff(systemClock, this.#core.options.backoff);
@@ -157,7 +159,7 @@ export class DeviceWatch {
         if (answer) return consuming.abort();
         await pause(systemClock, this.#rereadMs(0), consuming.signal);
       } catch {
-        // The consumer delivers meanwhile, and reports its own failures.
+        // Just ask again later. The consumer keeps delivering changes meanwhile, and reports its own failures.
         await backoff.pause(consuming.signal);
       }
     }

@@ -1,6 +1,7 @@
 /**
- * A bucket over direct gets and plain publishes, which `devicePermissions` grants. It stands in for `@nats-io/kv`,
- * whose deletions and reads do not fit our rules and permissions (docs/design/dependencies.md#the-nats-packages).
+ * Implements a key-value bucket with direct gets and plain publishes, which `devicePermissions` allows. It replaces
+ * `@nats-io/kv`, whose deletions and reads do not fit our rules and permissions
+ * (docs/design/dependencies.md#the-nats-packages).
  *
  * @module
  */
@@ -24,7 +25,7 @@ import { watchKeys } from "./watch.ts";
 const EXPECTED_HEADER = "Nats-Expected-Last-Subject-Sequence";
 const EMPTY = new Uint8Array(0);
 
-/** How a bucket lists and watches: see `KvBucket.withoutValues`. */
+/** Whether a bucket's snapshots and watches leave the values out. See `KvBucket.withoutValues`. */
 interface ReadOptions {
   readonly omitsValues: boolean;
   readonly readAnnounced?: ReadAnnounced | undefined;
@@ -70,7 +71,7 @@ export class NatsBucket implements KvBucket {
       const replaced = await this.#write(key, value, newest.revision, false);
       if (replaced.ok) return replaced;
     }
-    // The key's delete marker may have been purged meanwhile.
+    // Try again to create the key as a new one, because its delete marker may have been purged meanwhile.
     return await this.#write(key, value, 0, false);
   }
 
@@ -105,7 +106,10 @@ export class NatsBucket implements KvBucket {
     return { bucket: this.name, filter, omitsValues: this.#readOptions.omitsValues };
   }
 
-  /** The newest value or deletion of a key. For a filter, the newest of all its keys, with the filter as its key. */
+  /**
+   * Reads the newest value or deletion of a key. If `key` is a filter, it reads the newest entry among the matching
+   * keys, and the result's `key` is the filter.
+   */
   async #readNewest(key: string): Promise<BusEntry | null> {
     const newest = await readNewest(this.#core, this.name, key);
     return newest === null ? null : { ...newest, key };

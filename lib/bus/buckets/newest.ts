@@ -17,10 +17,14 @@ import type { BusEntry } from "../port.ts";
 export const OPERATION_HEADER = "KV-Operation";
 const EMPTY = new Uint8Array(0);
 
-/** The newest value or deletion, of the whole bucket if there is no filter; null if there is none. */
+/**
+ * Reads the newest value or deletion that matches `filter`, or the newest in the whole bucket without a filter. Returns
+ * null if there is none.
+ */
 export async function readNewest(core: BusCore, bucket: BucketName, filter?: string): Promise<BusEntry | null> {
   const { bounds, deviceId } = core.options;
-  // A leader read names its key in the body, where permissions cannot confine a device to its own keys.
+  // Devices do not read from the cluster's leader. Such a request names its key in the body, where permissions cannot
+  // confine a device to its own keys.
   if (core.clustered && deviceId === undefined && !core.leaderReadsDenied.has(bucket)) {
     try {
       return await retryAcrossFailover(core, bounds.leaderWaitMs, (ms) => readFromLeader(core, bucket, filter, ms));

@@ -1,8 +1,9 @@
 /**
- * Follows a device's keys between two listings, without a consumer.
+ * Follows the changes to a device's keys between two listings, without a consumer.
  *
- * A notice names a key and a revision. Another device could have sent it, so it only decides what to read and when:
- * every entry comes from a direct get. Notices can also be lost, which a periodic reread makes up for.
+ * The bucket announces each write with a notice, which names a key and a revision. Another device could have forged a
+ * notice, so notices only decide what to read and when: every entry comes from a direct get. Notices can also be lost,
+ * which a periodic reread makes up for.
  *
  * @module
  */
@@ -12,9 +13,15 @@ import { type Clock, doubledMs } from "../../deadline.ts";
 import type { BusEntry } from "../port.ts";
 import { isSameWrite, type Position, START } from "../position.ts";
 
-/** Time until the reread after a failed read or a listing, which a lagging replica may have served, in ms. */
+/**
+ * How soon the keys are read again after a failed read, or after a listing that may have come from a lagging replica,
+ * in ms.
+ */
 export const WATCH_RECHECK_MS = 10_000;
-/** Pause per read after a notice, in ms: a flood of forged notices causes at most 20 reads a second. */
+/**
+ * The pause for each read that the notice of a write triggers, in ms. A flood of forged notices thus causes at most 20
+ * reads a second.
+ */
 export const NOTICE_READ_GAP_MS = 50;
 /**
  * The maximum number of reads that look for an announced revision, which may be forged. The pauses between the reads
@@ -58,8 +65,8 @@ export class NoticeFollower {
   readonly #options: NoticeFollowerOptions;
   readonly #wakeUp: WakeUp;
   /**
-   * The announced writes that have yet to be read, by key. Once there are too many keys, the filter stands for the
-   * rest.
+   * The announced writes that have yet to be read, by key. Beyond `NOTICE_KEYS_MAX` keys, further writes share one
+   * entry, whose key is the filter.
    */
   readonly #awaited = new Map<string, AwaitedWrite>();
   /** The last write of each key that has been yielded since the listing. */
@@ -105,7 +112,8 @@ export class NoticeFollower {
     const { filter, hasGeneration, read } = this.#options;
     if (this.#listing === null || this.#yielded.size > 0) return null;
     const entries = [...this.#listing.values()];
-    // An earlier value may have expired, or been deleted and its marker purged.
+    // Check the earlier entries one by one, because a value may have expired, or been deleted and its delete marker
+    // purged.
     for (const entry of hasGeneration ? [] : entries.slice(0, -1)) {
       if (!entry.deleted && !isSameWrite(await read(entry.key) ?? START, entry)) return null;
     }
@@ -114,7 +122,7 @@ export class NoticeFollower {
 
   onNotice(key: string, write: Position): void {
     const keys = this.#awaited.has(key) || this.#awaited.size < NOTICE_KEYS_MAX ? key : this.#options.filter;
-    // A forged low revision must not end the wait for a real one.
+    // Keep the highest announced revision, so that a forged notice with a low one cannot end the wait for a real write.
     const earlier = this.#awaited.get(keys)?.announced ?? START;
     const announced = earlier.revision > write.revision ? earlier : write;
     this.#awaited.set(keys, { announced, reads: 0, dueMs: -Infinity });
@@ -146,7 +154,8 @@ export class NoticeFollower {
         } catch (error) {
           if (!isFleetError(error)) throw error;
           if (signal.aborted || error.code === "E_BUS_NO_BUCKET") return;
-          // A listing would only add to the load of a server that is too busy to answer.
+          // Read again soon instead of listing all keys, which would only add to the load of a server that is too busy
+          // to answer.
           rereadAtMs = Math.min(rereadAtMs, soonMs());
           continue;
         } finally {
@@ -154,7 +163,8 @@ export class NoticeFollower {
         }
         if (signal.aborted || this.#needsListing(keys, entry, isReread && keys === filter)) return;
         if (entry === null || entry.revision <= this.#knownPosition(keys).revision) continue;
-        // No notice announced this write, so the bucket may have stopped sending notices.
+        // No notice announced this write, so the bucket may have stopped sending notices. Returning starts a new
+        // listing.
         if (awaited === undefined) return;
         // A filter without a wildcard has one key, whose newest write is the whole listing.
         if (keys === filter) this.addToListing(entry);
@@ -188,7 +198,8 @@ export class NoticeFollower {
     if (isWildcard && this.#yielded.size > 0) return true;
     if (revision > known.revision) return isWildcard;
     const isRecreated = receivedAtMs > known.receivedAtMs;
-    // After a notice, an old answer means lag. Otherwise the value has expired, or the bucket was emptied or restored.
+    // If a notice prompted the read, an old revision only means that a replica lags. In a periodic reread, it means
+    // that the value has expired, or that the bucket was emptied or restored.
     return isRecreated || (isReread && revision < known.revision);
   }
 }

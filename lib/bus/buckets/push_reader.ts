@@ -24,17 +24,18 @@ import type { BusEntry } from "../port.ts";
 /** Time after which the server drops a consumer that nobody listens to, in ms. */
 export const CONSUMER_IDLE_MS = 5_000;
 /**
- * Like {@link CONSUMER_IDLE_MS} for a device, which may not delete its consumers, in ms. A stream that allows 1,000
- * consumers can then serve up to 1,000 listings a second.
+ * Time after which the server drops a device's unused consumer, in ms. It is short because devices may not delete their
+ * consumers. A stream that allows 1,000 consumers can then serve up to 1,000 listings a second.
  */
 const DEVICE_CONSUMER_IDLE_MS = 1_000;
 
 const NANOS_PER_MS = 1_000_000;
 
 /**
- * The device connections that need flow control: each lost a listing, which may have been too large to be sent at
- * once. Other devices do without flow control: to remove a consumer that has it, the server scans the API requests of
- * the last minutes, which takes quadratic time when a whole fleet starts.
+ * The device connections whose consumers use flow control. A connection is added when it loses a listing, which may
+ * have been too large to be sent at once. Other devices avoid flow control because it is costly: to remove such a
+ * consumer, the server scans the API requests of the last minutes, which takes quadratic time when a whole fleet
+ * starts.
  */
 const needFlowControl = new WeakSet<BusCore>();
 
@@ -43,7 +44,10 @@ interface PushHandlers {
   readonly onEntry: (entry: BusEntry) => void;
   /** Every key that existed when the reader opened has been delivered. Called at most once. */
   readonly onCaughtUp: () => void;
-  /** The server sends no more until `answer` is called. Call it once all earlier entries are consumed. */
+  /**
+   * Called when the server pauses for flow control. Call `answer` once all earlier entries are consumed, to make it
+   * send more.
+   */
   readonly onFlowControl: (answer: () => void) => void;
   /** The reader failed. Called at most once, never after `close()`. */
   readonly onLoss: (error: FleetError) => void;
@@ -90,7 +94,8 @@ export class PushReader {
    */
   static open(core: BusCore, source: PushSource, handlers: PushHandlers): Promise<PushReader> {
     const { bounds, deviceId } = core.options;
-    // A cluster goes on placing consumers on a dead server for a while. Devices retry more slowly, as they are many.
+    // Retry for a while, because a cluster goes on placing consumers on a dead server for some time. Devices skip these
+    // quick retries, because a fleet has so many devices.
     const windowMs = deviceId === undefined ? Math.max(bounds.leaderWaitMs, bounds.requestTimeoutMs) : 0;
     return retryAcrossFailover(core, windowMs, async (timeoutMs) => {
       const reader = new PushReader(core, source, handlers);
@@ -165,7 +170,8 @@ export class PushReader {
       what,
       timeoutMs,
     ).catch((error) => {
-      // A message proves that the consumer exists, and a second consumer would repeat what this one has delivered.
+      // Ignore the timeout if a message has arrived, which proves that the consumer exists. A retry would create a
+      // second consumer, and deliver the same entries again.
       if (isFleetError(error, "E_BUS_TIMEOUT") && this.#sawMessage) return null;
       throw error;
     });
@@ -251,7 +257,8 @@ export class PushReader {
     this.#unlisten();
     this.#core.closing.removeEventListener("abort", this.#onClosing);
     this.#subscription?.unsubscribe();
-    // Best effort: the server drops an idle consumer anyway. Devices may not delete consumers at all.
+    // Delete the consumer if possible. A failure is harmless, because the server drops an idle consumer anyway. Devices
+    // may not delete consumers at all.
     if (!this.#created || this.#core.options.deviceId !== undefined || !this.#core.connected) return;
     const subject = `${API_PREFIX}.CONSUMER.DELETE.${streamName(this.#source.bucket)}.${this.#consumer}`;
     this.#core.apiCall(subject, null, "delete a consumer").catch(() => {});

@@ -43,8 +43,8 @@ export function isFollowed(bucket: BucketName): boolean {
 }
 
 /**
- * Marks a stream that republishes: a limit on its consumers' idle time that nobody else would choose, and its spelling
- * in the server's errors. Agents in the field look for this value, so it must never change.
+ * The consumer idle limit that marks a stream as announcing its writes. Nobody else would choose this value. `text` is
+ * how the server's errors spell it. Installed agents look for this value, so it must never change.
  */
 const MARK = { nanos: 86_401e9, text: "24h0m1s" };
 
@@ -53,7 +53,9 @@ interface RepublishSettings {
   readonly consumer_limits?: { inactive_threshold: number };
 }
 
-/** The stream settings that make a bucket send notices; none if agents do not follow it. */
+/**
+ * The stream settings that make a bucket announce its writes to devices. Empty for a bucket that agents do not watch.
+ */
 export function republishSettings(bucket: BucketName): RepublishSettings {
   const keys = FOLLOWED[bucket]?.("*");
   if (keys === undefined) return {};
@@ -66,10 +68,11 @@ export function republishSettings(bucket: BucketName): RepublishSettings {
 }
 
 /**
- * Whether a bucket republishes. A device may not read a stream's configuration, so it requests a consumer that exceeds
- * the mark, and looks for the mark in the refusal. The request also lacks its start sequence, so it never succeeds.
+ * Asks whether a bucket announces its writes to devices. A device may not read a stream's configuration. So it requests
+ * a consumer whose idle time exceeds the limit `MARK`, and checks whether the refusal names that limit. The request
+ * also lacks its start sequence, so it never succeeds.
  *
- * @throws {FleetError} `E_BUS_*` if the server did not judge the request
+ * @throws {FleetError} `E_BUS_*` if the server did not get as far as validating the request
  */
 export async function republishes(core: BusCore, bucket: BucketName, filter: string): Promise<boolean> {
   const what = `ask whether ${bucket} republishes`;
@@ -88,7 +91,7 @@ export async function republishes(core: BusCore, bucket: BucketName, filter: str
   return error?.description?.includes(MARK.text) ?? false;
 }
 
-/** Whether a device's notices from a bucket cover exactly this filter. */
+/** Whether `filter` matches exactly the keys whose writes the bucket can announce to this device. */
 export function hasNotices(bucket: BucketName, filter: string, deviceId: string | undefined): boolean {
   return deviceId !== undefined && FOLLOWED[bucket]?.(deviceId) === filter;
 }

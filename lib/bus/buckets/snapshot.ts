@@ -74,7 +74,7 @@ export async function readSnapshot(
     reader = await PushReader.open(core, {
       ...keys,
       heartbeatMs: Math.min(heartbeatMs, snapshotStallMs),
-      // The stall timer covers silence.
+      // The reader needs no limit on silence, because the `stall` timer below detects it.
       silentIntervalsMax: Number.POSITIVE_INFINITY,
     }, {
       onEntry: receive,
@@ -97,8 +97,8 @@ export async function readSnapshot(
 }
 
 /**
- * The keys delivered so far: only their deletions are reported. Most snapshots see no deletion, and a set would cost a
- * third of their time, so the set is built only at the first deletion.
+ * The keys that a snapshot has delivered so far. A deletion is reported only for such a key. Most snapshots see no
+ * deletion, and a set would cost a third of their time, so the set is built only at the first deletion.
  */
 class DeliveredKeys {
   #list: string[] = [];

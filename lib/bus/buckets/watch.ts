@@ -11,9 +11,9 @@ import type { WatchEvent } from "../port.ts";
 import { type KeyRange, PushReader } from "./push_reader.ts";
 
 /**
- * The interval between the server's heartbeats on an idle watch of the operator and `fleetctl` in a cluster, in ms. A
- * consumer can die with another server while the connection stays up. Any shorter, and a busy server's pause would make
- * the operator list the whole fleet again.
+ * The interval between the server's heartbeats on an idle watch in a cluster, in ms, for the operator and `fleetctl`.
+ * Heartbeats reveal a consumer that has died with another server while the connection stayed up. With a shorter
+ * interval, a busy server's pause would make the operator list the whole fleet again.
  */
 export const CLUSTER_WATCH_HEARTBEAT_MS = 5_000;
 /** Heartbeats that may be missed before a watch restarts. */
@@ -86,7 +86,8 @@ async function openWithRetry(
 }
 
 function heartbeatMs({ clustered, options: { bounds, deviceId } }: BusCore): number {
-  // Devices keep the long interval: their traffic is multiplied by the size of the fleet.
+  // Devices keep the long heartbeat interval even in a cluster, because their traffic is multiplied by the size of the
+  // fleet.
   if (!clustered || deviceId !== undefined) return bounds.watchHeartbeatMs;
   return Math.min(bounds.watchHeartbeatMs, CLUSTER_WATCH_HEARTBEAT_MS);
 }

@@ -14,7 +14,7 @@ import { ReconnectPace } from "../connection/reconnect_pace.ts";
 import { ServerPool } from "../connection/server_pool.ts";
 import { leaveIfCutOff } from "../connection/server_search.ts";
 
-/** A failed attempt, for STATUS and the log. */
+/** A failed attempt to connect, as shown in the service's status line and in the log. */
 export interface FailedAttempt {
   readonly error: BusConnectError;
   /** Counts from 1. */

@@ -14,7 +14,10 @@ import type { Bus, BusStatus, KvBucket, Service } from "../port.ts";
 import { ReadOnlyError } from "../read_only.ts";
 import { serveRequests } from "../messaging/serve_requests.ts";
 
-/** Buckets in which a device may read the keys below its id, but not the id itself. */
+/**
+ * The buckets in which a device has several keys, named `<id>.…`. The device may read those, but not the plain key
+ * `<id>`.
+ */
 const MANY_KEYS: ReadonlySet<BucketName> = new Set([
   BUCKETS.desiredState,
   BUCKETS.deploymentStatus,
@@ -80,8 +83,8 @@ export class NatsBus implements Bus {
   sendHeartbeat(key: string, value: Uint8Array): void {
     const { clustered, connected, connection, pace } = this.core;
     if (!connected) return;
-    // A server that is cut off from its cluster would drop the heartbeat and still answer the ping. Only a write that asks
-    // for an answer shows that, and the connection acts on the failure by itself.
+    // In a cluster, ask for an acknowledgement. A server that is cut off from the others would drop the heartbeat but
+    // still answer a ping. The error is ignored here, because the connection reacts to the failure by itself.
     if (clustered) return void new NatsBucket(this.core, BUCKETS.deviceHeartbeat).put(key, value).catch(() => {});
     connection.publish(keySubject(BUCKETS.deviceHeartbeat, key), value);
     pace.onUnacknowledged();
@@ -117,7 +120,7 @@ export async function measureClockSkewMs(core: BusCore): Promise<number | null> 
     const sentAtMs = Date.now();
     const startMs = performance.now();
     const answer = await core.apiCall(USER_INFO_SUBJECT, null, "ask for the server's time");
-    // Monotonic, because the wall clock may jump meanwhile.
+    // Measure the round trip with the monotonic clock, because the wall clock may jump meanwhile.
     const roundTripMs = performance.now() - startMs;
     const server = answer.server as { time?: unknown } | undefined;
     const serverMs = Date.parse(String(server?.time));

@@ -98,7 +98,7 @@ async function logInTo(
     return new Connection({ server, transport, nats, gotNonce }, options);
   } catch (error) {
     transport.end();
-    // If the connection ends without a message from the server, the package always says "connection refused". The
+    // If the connection ends without a message from the server, the NATS package always says "connection refused". The
     // transport knows the real reason.
     throw error instanceof errors.ConnectionError ? new Error(await transport.ended) : error;
   }
@@ -144,7 +144,7 @@ export function causeOfEnd(error: unknown): EndCause {
 
 export function causeOfFailure({ cause, step }: BusConnectError, tookMs: number, timeoutMs: number): EndCause {
   if (isLoginRefusal(cause)) return causeOfEnd(cause);
-  // Half the timeout counts as a stall, because the server's own timeouts end such an attempt before the client's
-  // timeout does.
+  // An attempt counts as stalled after only half the timeout, because the server's own timeouts end a stalled attempt
+  // before the client's timeout does.
   return ["tls", "websocket", "nats"].includes(step) && tookMs > timeoutMs / 2 ? "stalled" : "other";
 }

@@ -48,7 +48,7 @@ function readAuthenticator(auth: BusAuth): Authenticator {
     case "token-source":
       return tokenAuthenticator(auth.source.token);
     case "key":
-      // A server without a nonce admits no key, so it gets no token either.
+      // A server that sends no nonce cannot accept a login by key, so do not send it the device's credential either.
       return (nonce) => nonce ? auth.key.login(auth.fleetId, auth.credential, nonce) : undefined;
     case "credentials": {
       const [jwt, seed] = credentialsBlocks(readSecret(auth.credentials));

@@ -1,9 +1,7 @@
 /**
- * Tells an answer that is late from one that is lost.
- *
- * A connection delivers in order, so on a slow link a small answer waits behind a large one. A request that is repeated then
- * only makes the queue longer. So before the client gives up, it sends a ping, which waits in the same queue. An answer
- * counts as lost only if the reply to the ping overtakes it.
+ * Distinguishes a late answer from a lost one. A connection delivers in order, so on a slow link a small answer waits
+ * behind a large one. Repeating the request then only makes the queue longer. So before the client gives up, it sends a
+ * ping, which waits in the same queue. An answer counts as lost only if the reply to the ping arrives before it.
  *
  * @module
  */
@@ -58,8 +56,9 @@ export class Backlog {
   }
 
   /**
-   * Waits until the answer to a request can no longer be on its way. The first ping shows that the server has read the
-   * request, which may itself have been queued. The second one follows any answer that the server gives in time.
+   * Waits until the answer to a request can no longer be on its way. It sends two pings. The reply to the first shows
+   * that the server has read the request, which may itself have been queued. The reply to the second arrives after any
+   * answer that the server gives in time.
    *
    * @param answerMs The time between the two pings, in which the server must answer
    * @param signal Abort it when the answer arrives

@@ -19,8 +19,9 @@ import type { BusTransport } from "../transport/transport.ts";
  */
 const DEVICE_TIMEOUTS = 5;
 /**
- * How many timeouts a device waits for a single server that answers its pings. Such a server loses no request, but when a
- * whole fleet reconnects, it answers reads only after the handshakes. So the wait outlasts the spread of the reconnects.
+ * How many request timeouts a device waits for an answer from a server that is not in a cluster and still answers
+ * pings. Such a server loses no request. But when a whole fleet reconnects, it answers reads only after the handshakes,
+ * so the wait must outlast the time over which the devices reconnect.
  */
 const SINGLE_SERVER_TIMEOUTS = 12;
 
@@ -84,7 +85,10 @@ export class Connection implements LoggedIn {
     return this.#overdueRequests > 0;
   }
 
-  /** What the server last said about itself. The package forgets it when the connection ends. */
+  /**
+   * What the server last said about itself. It is kept here, because the NATS package forgets it when the connection
+   * ends.
+   */
   get info(): ServerInfo | undefined {
     return this.nats.info ?? this.#info;
   }
@@ -104,8 +108,8 @@ export class Connection implements LoggedIn {
   }
 
   /**
-   * When the server last sent anything. While a device may still be uploading a large message, this is when the upload
-   * will end.
+   * When the server last sent anything. While a device may still be uploading a large message, this returns the
+   * estimated end of the upload instead, so that the upload does not count as silence.
    */
   heardAtMs(): number {
     const { heardAtMs, uploadsUntilMs } = this.transport;
@@ -185,8 +189,8 @@ export class Connection implements LoggedIn {
 
   /**
    * Remembers the addresses that the server has announced for its cluster. A server that is cut off announces only
-   * itself, just when the client needs the others, so that announcement is ignored. The package keeps only the latest
-   * announcement, which is why this runs after every call.
+   * itself, just when the client needs the others, so that announcement is ignored. The NATS package keeps only the
+   * latest announcement, which is why this runs after every call.
    */
   #noteAnnouncement(): void {
     const { info } = this;

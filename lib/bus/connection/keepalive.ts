@@ -16,11 +16,14 @@ const QUIET_INTERVALS = 1.75;
  * pings.
  */
 const METERED_QUIET_INTERVALS = 7.5;
-/** On a metered link, the wait for an answer before a ping, in ping intervals: 5 s, as long as on any other link. */
+/**
+ * How long a request on a metered link may go unanswered before the client pings, in ping intervals. That makes 5 s, as
+ * on any other link.
+ */
 const ASKED_INTERVALS = 0.25;
 /**
- * What proves that a proxy closes idle connections: this many connections in a row have ended after the same silence,
- * within the tolerance.
+ * When to conclude that a proxy closes idle connections: `closings` connections in a row have ended after equally long
+ * silences, give or take `toleranceMs`.
  */
 const IDLE_TIMEOUT_PROOF = { closings: 3, toleranceMs: 1_000 };
 /** The fraction of a proxy's idle timeout after which a device pings. */
@@ -81,8 +84,8 @@ export class Keepalive {
   }
 
   /**
-   * Records that a request was sent, so that a metered link is pinged soon if no answer comes. Otherwise the device
-   * would turn `Stale` before the long silence that such a link is allowed has passed.
+   * Records that a request was sent, so that a metered link is pinged soon if no answer comes. A metered link may
+   * normally be silent for so long that the device would count as `Stale` before it noticed a dead link.
    */
   expectAnswer(): void {
     if (!this.#link.isMetered() || this.#askedAtMs > this.#link.heardAtMs()) return;

@@ -14,24 +14,33 @@
 import { backoffMs } from "../../deadline.ts";
 import type { ResolvedBusOptions } from "../nats_settings.ts";
 
-/** Time per device over which a fleet spreads its reconnects, in ms: about the server's CPU time for one. */
+/**
+ * How much each device adds to the time over which a fleet spreads its reconnects, in ms. It is about the CPU time that
+ * one reconnect costs the server.
+ */
 export const RECONNECT_SPREAD_PER_DEVICE_MS = 5;
 /**
  * The longest time over which a fleet spreads its reconnects, in ms: a device is back before its missing heartbeats
  * make it stale.
  */
 export const RECONNECT_SPREAD_MAX_MS = 45_000;
-/** Doublings of a device's pause while a server accepts connections but stalls: 2 to 3 minutes at most. */
+/**
+ * How often a device's pause may double while a server accepts connections but stalls. The pause is then 2 to 3 minutes
+ * at most.
+ */
 const STALLED_DOUBLINGS_MAX = 2;
-/** Doublings of a device's pause while no server of a cluster has a leader: 5 minutes, and up to 17 in a large fleet. */
+/**
+ * How often a device's pause may double while no server of a cluster has a leader. The pause then reaches 5 minutes, or
+ * up to 17 in a large fleet.
+ */
 const SEARCH_DOUBLINGS_MAX = 4;
 
 /** Why a connection or an attempt ended. `stalled`: it reached the server, and failed only after a long wait. */
 export type EndCause = "refused" | "stalled" | "expired" | "other";
 
 /**
- * The lowest factor by which one heartbeat changes the estimate of the fleet's size. The estimate shrinks slowly,
- * because an early heartbeat or a fleet that is still reconnecting counts too few devices.
+ * The estimate of the fleet's size keeps at least this share of its value at each heartbeat. It shrinks slowly, because
+ * an early heartbeat or a fleet that is still reconnecting counts too few devices.
  */
 const ESTIMATE_DECAY = 0.98;
 
@@ -59,7 +68,8 @@ export class ReconnectPace {
   }
 
   onHeartbeat(revision: number): void {
-    // An operator writes to the same bucket, but so seldom that the revisions in between say nothing about the fleet.
+    // Only devices estimate the fleet's size. An operator writes to the heartbeat bucket too, but so seldom that the
+    // revisions in between say nothing about the fleet.
     if (this.#options.deviceId === undefined) return;
     const writes = revision - (this.#revision ?? revision);
     this.#devices = Math.max(this.#devices * ESTIMATE_DECAY, writes / (this.#unacknowledged + 1));
@@ -73,9 +83,9 @@ export class ReconnectPace {
   }
 
   /**
-   * Whether a connection has lasted long enough to show that its route works, which a login alone does not. It must
-   * have worked for as long as the longest backoff, because dialing again at once then costs no more than an outage
-   * does.
+   * Whether a connection has lasted long enough to show that its route works, which a login alone does not. The
+   * threshold is the longest backoff: reconnecting at once after that long dials no more often than retrying during an
+   * outage.
    */
   isGood(workedForMs: number): boolean {
     return workedForMs >= this.#options.backoff.maxMs;
@@ -121,14 +131,16 @@ export class ReconnectPace {
     const spreadMs = this.#spreadMs();
     if (this.#pauses === 0) {
       this.#pauses++;
-      // One short connection is no pattern yet: the server may just have restarted soon after the login.
+      // Back off only after several short connections in a row. After just one, the server may simply have restarted
+      // soon after the login.
       const usualMs = backoffMs(this.#shortConnections - 1, backoff);
-      // A server reload logs all devices out with the same error as a refusal, so those reconnects are spread too. An
-      // expired login concerns this device alone.
+      // Delay the first attempt at random, so that the fleet does not reconnect all at once. This applies to a refused
+      // login too, because a server reload logs all devices out with that error. It does not apply to an expired login,
+      // which concerns this device alone.
       return Math.max(usualMs, cause === "expired" ? 0 : backoff.random() * spreadMs);
     }
-    // Each device waits for the whole spread, which keeps its position in the spread. So devices arrive evenly,
-    // whenever the server returns.
+    // After each round of the servers, wait for the whole time over which the fleet spreads its reconnects. The devices
+    // thus stay staggered, and arrive evenly whenever the server returns.
     const keepsPlace = cause !== "refused" && this.#pauses % servers === 0;
     return Math.max(this.retryMs(cause), keepsPlace ? spreadMs : 0);
   }

@@ -23,7 +23,7 @@ import { watchServer } from "./server_search.ts";
 /** The reason with which the keepalive ends a connection. */
 export const SILENT_SERVER = "the server has gone silent";
 
-/** What the first connection hands on to the later ones. */
+/** The first connection, with the server pool and the authenticator that reconnects go on using. */
 export interface FirstConnection {
   readonly connection: Connection;
   readonly pool: ServerPool;
@@ -83,11 +83,12 @@ export class Reconnector {
   }
 
   /**
-   * The safety net under {@link run}. Resolves with true if the reconnect loop has stalled, and with false when the
+   * Watches for a defect in {@link run}. Resolves with true if the reconnect loop has stalled, and with false when the
    * signal aborts.
    */
   untilStranded(signal: AbortSignal): Promise<boolean> {
-    // An announced server is dialed twice, and the hooks and the login take a step each.
+    // An attempt takes at most one timeout per step. A server that the cluster has announced may be dialed twice, and
+    // the login hooks and the login add a step each.
     const longestAttemptMs = (2 * CONNECT_STEPS.length + 2) * this.#owner.options.bounds.connectTimeoutMs;
     const watched = {
       activeAtMs: () => Math.max(this.#attemptedAtMs, this.#connection.transport.heardAtMs),

@@ -1,8 +1,7 @@
 /**
- * Matches answers to requests on one connection.
- *
- * The package's `request()` has a fixed timeout and cannot be cancelled, so it cannot wait for an answer that is still
- * arriving. It also costs three times as much, because it starts a timer and builds an error for every request.
+ * Matches answers to requests on one connection. The NATS package's `request()` has a fixed timeout and cannot be
+ * cancelled, so it cannot wait for an answer that is still arriving. It also costs three times as much, because it
+ * starts a timer and builds an error for every request.
  *
  * @module
  */

@@ -65,7 +65,10 @@ async function askAboutBucket(connection: Connection, bucket: BucketName, timeou
   return (await connection.request({ subject: `${API_PREFIX}.STREAM.INFO.${streamName(bucket)}` }, timeoutMs)).json();
 }
 
-/** Whether a second server answers. Asking for one connection by its id spares the servers a list of all. */
+/**
+ * Whether at least two servers of the cluster answer a request about their connections. The request names one
+ * connection id, so that the servers need not list all connections.
+ */
 function hasPeer(connection: Connection, timeoutMs: number): Promise<boolean> {
   return connection.call(async () => {
     const until = { strategy: "count", maxMessages: 2, maxWait: timeoutMs } as const;

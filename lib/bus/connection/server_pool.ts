@@ -10,7 +10,10 @@ import type { LastRoute, Route } from "../nats_settings.ts";
 
 export interface PoolServer {
   readonly url: string;
-  /** Set for a server that the cluster has announced: the configured URL whose certificate it may show. */
+  /**
+   * Set if the cluster has announced this server. It is the configured URL that led to the announcement, and this
+   * server may show a certificate for that URL's host.
+   */
   readonly announcedBy?: string;
 }
 
@@ -42,8 +45,9 @@ export class ServerPool {
   }
 
   /**
-   * Replaces the announced servers. Announcements over a WebSocket are ignored, because they name the ports behind the
-   * reverse proxy. So are those of a server that has left the pool, because the fleet has moved away from its cluster.
+   * Replaces the servers that the cluster has announced. An announcement is ignored if it came over a WebSocket,
+   * because it names the ports behind the reverse proxy. It is also ignored if its sender has left the pool, because
+   * the fleet has then moved away from that cluster.
    *
    * @param addresses Each is `host:port`. Undefined if the server has announced nothing yet
    */
@@ -104,7 +108,7 @@ export class ServerPool {
   }
 }
 
-/** For logs: `host:port`, or the whole URL of a WebSocket, whose path matters. */
+/** Formats a server's address for logs: `host:port`, or the whole URL of a WebSocket, whose path matters. */
 export function addressOf({ url }: PoolServer): string {
   return isWebSocketUrl(url) ? url : new URL(url).host;
 }

@@ -17,7 +17,7 @@ import type { ReconnectPace } from "./reconnect_pace.ts";
 import { checkServer } from "./server_check.ts";
 import type { ServerPool } from "./server_pool.ts";
 
-/** How often a program checks its server within `leaderlessMs`: every 5 s. */
+/** How many times per `leaderlessMs` a program checks that its server has a leader. By default that is every 5 s. */
 const CHECKS_PER_WAIT = 4;
 
 interface Client {
@@ -60,7 +60,7 @@ export async function watchServer(
       const found = await findWorkingServer(current, client, signal);
       if (found !== null) return found;
     }
-    // The requests that have failed meanwhile are no reason for another check.
+    // Discard the wake-up from requests that failed during the check, so that they do not trigger another one.
     await noResponders.pause(0, signal);
   }
   return null;

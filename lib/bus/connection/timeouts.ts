@@ -1,4 +1,7 @@
-/** Many timeouts on one timer. Nearly all are cleared in time, and a timer for each costs as much as its request. */
+/**
+ * Runs many timeouts on one timer. Nearly all timeouts are cleared before they fire, and a separate timer would cost as
+ * much as the request that it limits.
+ */
 export class Timeouts {
   /** When each callback is due, by the monotonic clock. */
   readonly #dueMs = new Map<() => void, number>();
@@ -13,7 +16,7 @@ export class Timeouts {
 
   clear(onTimeout: () => void): void {
     this.#dueMs.delete(onTimeout);
-    // An idle program must neither wake up nor be kept from ending.
+    // Stop the timer when no timeout is left, so that it neither wakes an idle program nor keeps it from exiting.
     if (this.#dueMs.size === 0) this.#wakeAt(Infinity);
   }
 

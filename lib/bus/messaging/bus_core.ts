@@ -33,7 +33,10 @@ type ApiAnswer = Readonly<Record<string, unknown>> & { readonly error?: ApiError
 export class BusCore {
   /** The current options. {@link setEndpoints} replaces this object. */
   options: ResolvedBusOptions;
-  /** Buckets whose leader this login may not ask. Forgotten with the connection, since permissions can change. */
+  /**
+   * The buckets that this login may not read from the cluster's leader. The set is cleared at each disconnect, since
+   * permissions can change.
+   */
   readonly leaderReadsDenied = new Set<BucketName>();
   readonly #reconnector: Reconnector;
   readonly #lifetime = new AbortController();
@@ -53,7 +56,7 @@ export class BusCore {
     return this.#lifetime.signal;
   }
 
-  /** The package's connection. Each reconnect replaces it, and its subscriptions end with it. */
+  /** The NATS package's connection. Each reconnect replaces it, and its subscriptions end with it. */
   get connection(): NatsConnection {
     return this.#reconnector.connection.nats;
   }
@@ -220,7 +223,8 @@ export class BusCore {
         if (!isFleetError(error, "E_BUS_NO_BUCKET") && !isFleetError(error, "E_BUS_AUTH")) throw error;
       }
     }
-    // The bucket does not exist yet; the next call probes again.
+    // Neither prefix worked, probably because the bucket does not exist yet. Do not cache this guess, so that the next
+    // call tries again.
     return DEVICE_API_PREFIX;
   }
 
@@ -260,7 +264,7 @@ export function parseJsonAnswer(message: Msg, what: string): ApiAnswer {
     const answer = message.json<unknown>();
     if (typeof answer === "object" && answer !== null) return answer as ApiAnswer;
   } catch {
-    // Reported below.
+    // Invalid JSON is reported by the error below.
   }
   throw busError("E_BUS_REJECTED", `Cannot ${what}: the server's answer is not a JSON object`);
 }
@@ -277,7 +281,7 @@ function requestError(error: unknown, what: string, isWrite: boolean): FleetErro
   if (isCausedBy(error, errors.NoRespondersError)) {
     return busError("E_BUS_NO_BUCKET", `Cannot ${what}: there is no such bucket, or no JetStream`, error);
   }
-  // The package checks the size before it sends anything.
+  // The NATS package checks a message's size before it sends anything.
   if (isCausedBy(error, errors.InvalidArgumentError)) {
     return busError("E_BUS_TOO_LARGE", `Cannot ${what}: the message exceeds the server's max_payload`, error);
   }

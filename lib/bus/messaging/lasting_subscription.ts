@@ -10,7 +10,7 @@ interface Subscriber {
   readonly subject: string;
   readonly queue?: string | undefined;
   readonly onMessage: (message: Msg) => void;
-  /** The server has denied the subscription, which ends it. */
+  /** Called when the server denies the subscription, which ends it. */
   readonly onDenied: (error: Error) => void;
 }
 
@@ -22,8 +22,8 @@ export class LastingSubscription implements Disposable {
   #current: Subscription | undefined;
 
   /**
-   * Subscribes now and after each reconnect. That happens before any code that waits for the connection resumes, so
-   * such code misses no message.
+   * Subscribes now and after each reconnect. It subscribes before any code that awaits the reconnect continues, so such
+   * code misses no message.
    */
   constructor(core: BusCore, subscriber: Subscriber) {
     this.#core = core;

@@ -12,7 +12,8 @@ import { LastingSubscription } from "./lasting_subscription.ts";
 import type { Service } from "../port.ts";
 
 /**
- * Passes on requests, across reconnects, until the signal aborts and those already sent have arrived.
+ * Passes each request on the service's subject to its `onRequest`, across reconnects. It returns once the signal has
+ * aborted and the requests that were on their way have arrived.
  *
  * @throws {FleetError} `E_BUS_CLOSED` if the subscription is denied or ends for good
  */

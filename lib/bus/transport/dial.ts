@@ -125,7 +125,7 @@ async function greetAnyAddress(target: DialTarget, context: DialContext): Promis
       try {
         return await awaitGreeting(await connectTcp(address, target.port, context.signal), context);
       } catch {
-        // The next address may work.
+        // Ignore the failure, and try the next address.
       }
     }
     throw error;
@@ -291,7 +291,7 @@ export function closeQuietly(conn: ByteStream | undefined): void {
   try {
     conn?.close();
   } catch {
-    // Already closed, or taken over by the TLS upgrade.
+    // The connection is already closed, or the TLS upgrade has taken it over.
   }
 }
 

@@ -15,7 +15,10 @@ import { systemClock } from "../../deadline.ts";
 import { closeQuietly, type Dialed } from "./dial.ts";
 import type { ProtocolStream } from "../nats_core.ts";
 
-/** The read buffer doubles whenever a read fills it. A device at rest never needs more than the first size. */
+/**
+ * The first and the largest size of the read buffer, which doubles whenever a read fills it. An idle device never needs
+ * more than the first size.
+ */
 const READ_BUFFER_BYTES = { first: 2_048, max: 65_536 };
 const LINE_FEED = 0x0a;
 /** The slowest link that is supported, in bytes per ms: 32 kbit/s. */
@@ -26,13 +29,14 @@ const SLOWEST_LINK_BYTES_PER_MS = 4;
  */
 const LARGE_FRAME_BYTES = 16 * 1_024;
 
-/** The bytes of one connection to one server. */
+/** Sends and receives the bytes of one connection to one NATS server. */
 export class BusTransport implements ProtocolStream {
   /** When the server last sent anything, by the monotonic clock. */
   heardAtMs = systemClock.monotonicMs();
   /**
-   * When the last large frame will have left on the slowest link, by the monotonic clock. The kernel takes a frame at
-   * once and does not tell how much of it has left, and the server has nothing to say until all of it has arrived.
+   * When the upload of the last large frame would end on the slowest supported link, by the monotonic clock. It must be
+   * estimated: the kernel accepts a frame at once and does not report how much it has sent, and the server is silent
+   * until the whole frame has arrived.
    */
   uploadsUntilMs = 0;
   readonly #dialed: Dialed;
@@ -74,8 +78,8 @@ export class BusTransport implements ProtocolStream {
         if (count === null) break;
         this.heardAtMs = systemClock.monotonicMs();
         const received = buffer.subarray(0, leftoverBytes + count);
-        // The library parses a control line that comes in two parts byte by byte, which is slow. Every message ends
-        // with a line feed, so the bytes after the last one are incomplete, and can wait for the next read.
+        // Hold back the bytes after the last line feed until the next read. Every message ends with a line feed, so
+        // they are incomplete. The NATS package would parse a split control line byte by byte, which is slow.
         const end = received.lastIndexOf(LINE_FEED) + 1 || received.length;
         // Callers keep views of these bytes; an exact-size copy avoids pinning the whole buffer.
         yield received.slice(0, end);
