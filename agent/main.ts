@@ -226,8 +226,8 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
     if (error instanceof ConfigError) {
       for (const problem of error.problems) startLog.error("configuration problem", { problem });
       await notifier.notify({ status: formatReadinessStatus("config", error.message) });
-      // The fault lies with the device, so a later start can succeed. For example, the configuration can name a secret
-      // file that another service has not written yet.
+      // An `environment` error lies with the device, so a later start can succeed. For example, the configuration can
+      // name a secret file that another service has not written yet.
       if (error.failureClass === "environment") return EXIT_CODES.environment;
     }
     throw error;
@@ -281,8 +281,8 @@ async function runWithId(
     connect: connector(config, "fleet-agent", auth),
     moves: {
       book: config.book,
-      // Try new server addresses on a separate connection. Prefer `login`, because `auth` pauses after refused logins:
-      // a refusal at a new address would then delay the main connection's logins too.
+      // Try new server addresses on a separate connection. Prefer `login` to `auth`, which shares the main connection's
+      // pause after refused logins. With `auth`, a refusal at a new address would delay the main connection too.
       connect: (endpoints, signal) =>
         connectBus(busOptions(config, "fleet-agent trying a move", login ?? auth, endpoints), signal),
     },

@@ -62,7 +62,7 @@ export async function connectNats(options: ConnectOptions, signal: AbortSignal):
         windowMs: window.leftMs,
         signal,
         onAttempt: ({ error, retryInMs }) => {
-          // The last attempt is not reported here, because `connect` throws its error.
+          // Do not report the last failed attempt here, because `connect` throws that attempt's error.
           if (retryInMs === null) return;
           void reporter.wait(stepOf(error, clock), withClock(error, clock), endMs - clock.monotonicMs());
         },

@@ -60,7 +60,10 @@ async function attempt<T>(
   }
 }
 
-/** Returns the upgrade transaction that the updater is activating, if that is why this agent is being stopped. */
+/**
+ * Returns the agent upgrade for which the updater is stopping this agent. Undefined for any other shutdown, or if the
+ * updater does not answer.
+ */
 async function findActivatingUpgrade(options: DrainOptions): Promise<TransactionView | undefined> {
   const { client, deviceId } = options;
   const state = await attempt(

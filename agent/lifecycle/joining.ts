@@ -19,7 +19,7 @@ import { shell } from "../../lib/shell_command.ts";
 import type { AgentBounds } from "../config.ts";
 import type { JoiningFiles, LoginPause, Member } from "./joining_files.ts";
 
-/** The first pause between requests to join is `natsReconnectMinMs` times this factor. By default it lasts 5 s. */
+/** Multiplies `natsReconnectMinMs` to give the first pause between requests to join, which is 5 s by default. */
 const FIRST_PAUSE_FACTOR = 10;
 const PAUSE_GROWTH = 1.5;
 /**
@@ -44,7 +44,7 @@ const REFUSALS: Readonly<Record<string, string>> = {
   TooManyWaiting: "too many devices are waiting for approval",
 } satisfies Record<JoinRefusal, string>;
 
-/** Why the device was not admitted, and the longest pause before it asks again. */
+/** Why a request to join the fleet did not succeed, and the longest pause before the device asks again. */
 interface JoinFailure {
   readonly error: FleetError;
   readonly pauseMaxMs: number;
@@ -55,8 +55,8 @@ function notAdmittedError(message: string): BusConnectError {
 }
 
 /**
- * Turns a "waiting" or "refused" answer into a {@link JoinFailure}. install.sh recognises the messages by their first
- * words.
+ * Turns the server's "waiting" or "refused" answer to a request to join into a {@link JoinFailure}. install.sh
+ * recognises the error messages by their first words.
  */
 function joinFailureOf(answer: Exclude<JoinAnswer, { state: "admitted" }>): JoinFailure {
   if (answer.state === "waiting") {
@@ -103,7 +103,9 @@ export class Joining implements LoginHooks, Disposable {
   #asking: Promise<void> | null = null;
   /** The length of the last pause between requests to the server, before random jitter was applied. */
   #pauseMs = 0;
-  /** The current pause: no login is tried before the monotonic time `untilMs`, and `problem` says why. */
+  /**
+   * The current pause after a refused login. It ends at the monotonic time `untilMs`, and `problem` gives the reason.
+   */
   #quiet = { untilMs: -Infinity, problem: "" };
 
   constructor(options: JoiningOptions) {
@@ -174,8 +176,8 @@ export class Joining implements LoginHooks, Disposable {
   }
 
   /**
-   * Sends a request to join. Without a join token, it asks instead whether the server already knows the device's key. A
-   * device deletes its token once it has joined, so this is how it recovers a lost id.
+   * Sends a request to join the fleet. A device without a join token asks instead whether the server already knows its
+   * key. A device deletes its token after joining, so this question is how it recovers a lost id.
    */
   async #askToJoin(key: DeviceKey, token: string | null, signal: AbortSignal): Promise<JoinAnswer> {
     const { ask, fleetId } = this.#options;
@@ -211,8 +213,8 @@ export class Joining implements LoginHooks, Disposable {
       this.#pauseMs = 0;
       if (answer.deviceId !== member.deviceId) await this.#rename({ ...member, ...answer });
     } catch (error) {
-      // The auth callout might be down or overloaded. Go back to ordinary login retries. After several more refusals,
-      // ask again why the login is refused.
+      // The service that checks logins (the auth callout) might be down or overloaded. Go back to ordinary login
+      // retries. After several more refusals, ask again why the login is refused.
       this.#refusalsLeft = REFUSALS_BEFORE_ASKING;
       if (!this.#closing.signal.aborted) this.#warn("cannot learn why the login is refused", error);
     }

@@ -19,7 +19,7 @@ import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts
 const membership = object({ fleetId, deviceId, receipt });
 type Membership = Decoded<typeof membership>;
 
-/** A device that has joined. */
+/** The membership data and the key of a device that has joined the fleet. */
 export interface Member extends Membership {
   readonly key: DeviceKey;
 }

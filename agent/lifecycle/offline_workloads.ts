@@ -33,7 +33,7 @@ interface Ports {
   readonly random: () => number;
 }
 
-/** The options of the container loop that do not depend on NATS. */
+/** Builds the container loop's options, except those that depend on NATS. */
 export function deviceOptions(config: AgentConfig, ports: Ports, engine: ContainerEngine, bootId: string) {
   const { clock, fileSystem, formerIds, log, random } = ports;
   const { bounds, deviceId, paths, podman } = config;
@@ -64,7 +64,7 @@ export class OfflineWorkloads implements AsyncDisposable {
     };
   }
 
-  /** Starts the loop, unless it has been started before. */
+  /** Starts managing the containers without NATS. Later calls do nothing. */
   start(): void {
     this.#running ??= this.#run(this.#ending.signal);
   }

@@ -13,7 +13,7 @@ import type { Notifier } from "../../lib/systemd/notify.ts";
 
 interface ReadinessState {
   readonly step: ReadinessStep;
-  /** What the step is waiting for, if anything. */
+  /** Why this startup step cannot finish, if it is blocked. */
   readonly blocked?: string;
 }
 
@@ -57,7 +57,7 @@ export class ReadinessReporter {
     this.#state = { step: "ready" };
   }
 
-  /** Sets the final status, which the service manager keeps after the process exits. */
+  /** Tells the service manager which startup step failed and why. The status stays visible after the agent exits. */
   async fail(step: ReadinessStep, error: unknown): Promise<void> {
     const why = bounded(errorText(error));
     this.#state = { step, blocked: why };
@@ -73,7 +73,9 @@ interface RetryWindowOptions {
   readonly reporter: ReadinessReporter;
 }
 
-/** The total time that startup may spend on NATS and Podman, across all steps. Other waits do not count. */
+/**
+ * Limits the total time that the agent's startup steps can spend waiting for NATS and Podman. Other waits do not count.
+ */
 export class RetryWindow {
   readonly #options: RetryWindowOptions;
   #leftMs: number;

@@ -185,7 +185,7 @@ async function closeAll({ ports }: AgentOptions, loops: Loops, bus: Bus | undefi
       await bus?.close();
     }, { clock });
   } catch (error) {
-    // The process is about to exit, which closes whatever is left.
+    // A warning is enough. The process is about to exit, which closes any remaining connections.
     log.warn("cannot close a connection", { error: errorText(error) });
   }
 }

@@ -147,8 +147,8 @@ function requireVersion({ config, facts, ports }: StartupOptions, { transaction 
 }
 
 /**
- * Publishes the status of an agent upgrade in progress. If the upgrade has finished, the upgrade loop publishes its
- * status later.
+ * Publishes the status of an agent upgrade that is still in progress. Does nothing for a finished upgrade, because the
+ * upgrade loop publishes that status later.
  */
 async function publishActive({ agentUpgrades }: Session, state: UpdaterState): Promise<void> {
   if (state.transaction === null || isTerminalPhase(state.transaction.status.phase)) return;
@@ -196,7 +196,8 @@ function previousVersion(paths: ManagedPaths, previousPath: string): string | un
   try {
     return versionOfBinary(paths, previousPath);
   } catch {
-    // A repair of the installation may have selected a binary outside the managed directory. Its path has no version.
+    // After a repair of the installation, the previous binary can lie outside the managed directory. Its path then
+    // contains no version.
     return undefined;
   }
 }

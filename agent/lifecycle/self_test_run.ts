@@ -23,7 +23,7 @@ import { ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
 
 interface SelfTestPorts {
   readonly facts: Pick<DeviceFacts, "version" | "arch" | "form">;
-  /** Runs only {@link LOGIN_CHECKS}, so that the result says whether the device can log in. */
+  /** If true, the self-test runs only {@link LOGIN_CHECKS}, to find out whether the device can log in. */
   readonly isLoginOnly?: boolean;
   /** Logs why a check is being retried, which can go on for minutes. By default, nothing is logged. */
   readonly log?: Logger;

@@ -53,8 +53,8 @@ import type { TokenKeeper } from "./token_keeper.ts";
 import { LoopProgress } from "./watchdog.ts";
 
 /**
- * An agent that seems to be crashing hands a pending upgrade to the updater before it starts its loops. This is how
- * long it waits for the updater to accept, in ms. The updater normally accepts at once.
+ * How long to wait for the updater to accept a pending agent upgrade, in ms. It normally accepts at once. This applies
+ * to an agent that seems to be crashing, which hands the upgrade over before it starts its loops.
  */
 const HANDOVER_MS = 10_000;
 
@@ -288,7 +288,7 @@ export class Session {
     }
   }
 
-  /** Rejects if the NATS client stops reconnecting. */
+  /** A promise that rejects if the NATS client gives up reconnecting. */
   get closed(): Promise<never> {
     return this.#closed.promise;
   }
@@ -394,7 +394,7 @@ export class Session {
       blockedBy: () => this.#blockers.causes(),
       publishInfo: async () => {
         await this.publishInfo();
-        // Not awaited, because on a slow link the upload of the package list would delay the heartbeat.
+        // Do not await the upload of the package list, because on a slow link it would delay the heartbeat.
         void this.#packages.publish();
       },
       onProgress: () => this.progress.record("heartbeat"),

@@ -15,7 +15,7 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { DeviceFacts } from "../reporting/device_info.ts";
 
-/** Maximum size of the file, in bytes. */
+/** Maximum size of `starts.json`, in bytes. */
 const STARTS_MAX_BYTES = 1_024;
 /** This many crashes in a row count as a crash loop. One is too few, because a power cut looks like a crash. */
 const CRASH_LOOP_MIN = 2;

@@ -41,7 +41,7 @@ export const TOKEN_RENEWAL_GRACE_MS = 10 * 60_000;
 interface TokenStore {
   readonly fileSystem: FileSystem;
   readonly directory: string;
-  /** Identifies the device and the issuer. A token that was stored for another owner is ignored. */
+  /** Identifies the device and the token's issuer. A token that was stored with a different value here is ignored. */
   readonly owner: string;
 }
 
@@ -60,8 +60,8 @@ const storedToken = object({
   value: optional(anyText),
   expiresMs: integer(0),
   /**
-   * When the issuer's `Retry-After` ends. An agent without a token restarts every few minutes, and would ask again too
-   * early if this time were not stored.
+   * The end of the wait that the token's issuer requested with `Retry-After`. It is stored because an agent without a
+   * token restarts every few minutes, and would otherwise ask again too early.
    */
   quietUntilMs: optional(integer(0)),
 });
@@ -94,7 +94,7 @@ export class TokenKeeper implements TokenSource, Disposable {
   #loading: Promise<void> | null = null;
   #renewing: Promise<void> | null = null;
   #dueMs = Infinity;
-  /** The monotonic time before which the issuer is not asked, because of a backoff or the issuer's `Retry-After`. */
+  /** No token is requested before this monotonic time, because of a backoff or the issuer's `Retry-After`. */
   #quietUntilMs = -Infinity;
   /** When this process last asked the issuer, by the monotonic clock and by the wall clock. */
   #asked = { monotonicMs: -Infinity, nowMs: -Infinity };
@@ -219,7 +219,8 @@ export class TokenKeeper implements TokenSource, Disposable {
       if (owner !== store.owner) return;
       if (value !== undefined) this.#token = { value, expiresMs: clock.monotonicMs() + expiresMs - clock.nowMs() };
       const waitMs = quietUntilMs - clock.nowMs();
-      // Ignore a stored delay that has ended. Also ignore one above the maximum: it means that the clock was set back.
+      // Ignore a stored `Retry-After` delay that has ended. Also ignore a delay above the maximum, which means that the
+      // clock was set back.
       if (waitMs <= 0 || waitMs > RETRY_AFTER_MAX_MS * (1 + RETRY_AFTER_JITTER)) return;
       this.#problem = `Cannot get an access token yet: the issuer asked to wait until ${
         new Date(quietUntilMs).toISOString()

@@ -12,7 +12,7 @@ export interface Cursor {
   readonly nowUs: number;
 }
 
-/** The index of the first record after the cursor. */
+/** Returns the index of the first log record that the client has not seen, according to its cursor. */
 export function firstAfter(records: readonly { readonly atUs: number }[], cursor: Cursor | undefined): number {
   if (cursor === undefined) return 0;
   const { afterUs, nowUs } = cursor;

@@ -19,7 +19,7 @@ interface DeviceLogs {
   /** The agent must log through this logger, so that `service` can serve the agent's own lines. */
   readonly log: Logger;
   readonly service?: LogService;
-  /** Saves the last lines of containers. Its `save` must be called before a container is removed. */
+  /** Saves the last log lines of containers. Call its `save` method before removing a container. */
   readonly lastWords?: LastWords;
 }
 

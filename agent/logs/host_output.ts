@@ -15,7 +15,10 @@ import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { UPDATER_PROTOCOL, updaterRefusal } from "../../contracts/updater/updater_protocol.ts";
 import { exchange } from "../../lib/unix_exchange.ts";
 
-/** How long the agent waits for the updater, in ms: long enough to hear that the updater itself ran out of time. */
+/**
+ * How long the agent waits for the updater to return a log, in ms. This exceeds the updater's own timeout, so that the
+ * updater's timeout error still arrives.
+ */
 export const HOST_OUTPUT_TIMEOUT_MS = HOST_LOG_TIMEOUT_MS + 3_000;
 
 const TOO_OLD = "its updater is too old to read them; upgrade harmony-fleet-updater, or run a newer install.sh there";

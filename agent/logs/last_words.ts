@@ -48,7 +48,10 @@ export class LastWords {
     this.#options = options;
   }
 
-  /** Saves the lines of a container that is about to be removed. Never fails: a full disk must not stop a rollback. */
+  /**
+   * Saves the last log lines of a container that is about to be removed. Never fails, because a full disk must not stop
+   * a rollback.
+   */
   async save(id: string, ending: Ending = {}): Promise<void> {
     const { clock, log } = this.#options;
     try {

@@ -15,7 +15,10 @@ import { type Cursor, firstAfter } from "./cursor.ts";
 
 /** How much of the file's end is read at first, in bytes. That is normally enough for a client that follows the log. */
 const NEAR_BYTES = 32 * 1_024;
-/** How many bytes to read if `NEAR_BYTES` held too few lines. More would not fit in a reply to the client anyway. */
+/**
+ * How many bytes of the log to read if a first read of `NEAR_BYTES` found too few lines. More would not fit in a reply
+ * to the client anyway.
+ */
 const FAR_BYTES = 1_024 * 1_024;
 /** A line whose start was not read is normally omitted. If it exceeds this many bytes, its end is shown instead. */
 const LONG_LINE_BYTES = 32 * 1_024;
@@ -24,13 +27,13 @@ const LONG_LINE_BYTES = 32 * 1_024;
  * That is because conmon, which writes the log, splits long lines into records of 8 KiB.
  */
 const LEAD_BYTES = 9 * 1_024;
-/** How many bytes at a file's start identify the log. They contain the time of its first record. */
+/** How many bytes from the start of a log file serve as its fingerprint. They include the first record's time. */
 const MARK_BYTES = 32;
 
 /** Matches one record: time, stream, `F` for the end of a line or `P` for an earlier part, and text. */
 const RECORD_REGEXP = /^([\dT:-]{19})(?:\.(\d+))?(Z|[+-][\d:]{5}) (stdout|stderr) ([FP]) (.*)$/s;
 
-/** A line of a log, before it is cut to size. */
+/** A log line at its full length, before it is shortened for the client. */
 export interface PrintedLine extends LogLine {
   /**
    * Whether the line is still being written, or its start was not read. If such a line is too long to show, its end is
@@ -80,7 +83,8 @@ async function readLines(path: string, maxBytes: number, tail: number, { after, 
   const positionAt = (offset: number) => `${start + offset}/${mark}`;
   const records = recordsOf(bytes);
   const from = firstAfter(records, after);
-  // A page of older lines leaves out its unfinished last line, which the client has from the page of newer lines.
+  // When the client pages back through older lines, omit a line that is unfinished at the end of the page. The client
+  // already received that line with the newer page.
   const wanted = linesOf(records).filter(({ endsLine, last }) => last >= from && (endsLine || before === undefined));
   const lacksStart = ({ first }: JoinedLine) => !isWhole && (records[first]?.offset ?? 0) < LEAD_BYTES;
   // A line whose beginning was not read may start in the middle of a secret, which could then not be recognized and
@@ -151,7 +155,7 @@ interface LogRecord {
 function recordsOf(window: Buffer): LogRecord[] {
   const records: LogRecord[] = [];
   let offset = 0;
-  // What follows the last line feed is still being written.
+  // Skip the text after the last line feed, because that record is still being written.
   for (const record of window.toString("latin1").split("\n").slice(0, -1)) {
     const [, seconds, fraction = "", zone, stream = "", tag, bytes] = RECORD_REGEXP.exec(record) ?? [];
     const atUs = 1_000 * Date.parse(`${seconds}${zone}`) + Number(fraction.padEnd(6, "0").slice(0, 6));
@@ -182,7 +186,7 @@ function linesOf(records: readonly LogRecord[]): JoinedLine[] {
     if (record.endsLine) lines.push(line);
     else unfinished.set(record.stream, line);
   }
-  // The last line that a program printed before it exited may lack a line feed.
+  // Include the unfinished lines, because a program can exit without ending its last line.
   return [...lines, ...unfinished.values()];
 }
 

@@ -105,7 +105,7 @@ export class LogService {
     );
   }
 
-  /** Answers one request for logs. Any failure becomes a refusal. */
+  /** Answers one request for logs. If anything fails, the answer is a refusal that contains the error message. */
   async answer(request: Uint8Array, signal: AbortSignal): Promise<LogAnswer> {
     try {
       const wanted = decodeBytes(logRequest, request, LOG_REQUEST_MAX_BYTES);
@@ -157,7 +157,7 @@ export class LogService {
       return { ...linesWithin(saved.lines, bounds), origin: saved.origin };
     }
     const slot = { deployment: container.deployment, container: container.name };
-    // While a replacement container is being tried out, it runs in place of the old one, so its log is read.
+    // During an update, the new container runs in place of the old one. Read the new one's log if it has run.
     const successor = await containers.output.open(successorName(slot), signal);
     const present = successor?.hasRun ? successor : await containers.output.open(podmanName(slot), signal);
     if (present === null) throw notFound(`it has no container ${path}`);

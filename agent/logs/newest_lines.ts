@@ -31,14 +31,14 @@ export class NewestLines {
     return this.#kept.map(({ line }) => line);
   }
 
-  /** Whether the size limit has dropped a line that the limit on the number of lines would have kept. */
+  /** Whether lines are missing because of the size limit, rather than the limit on their number. */
   get isCut(): boolean {
     return this.#isCut;
   }
 
   add({ atUs, isPartial, text }: PrintedLine): void {
     const cut = isPartial ? endOf : bounded;
-    // The line is also cut before escaping, because escaping can make it six times as long.
+    // Shorten the line before escaping it, as well as afterwards, because escaping can make it six times as long.
     const shown = printableLogLine(cut(text, 2 * LOG_LINE_MAX_CHARS));
     const line = { atUs, text: cut(shown, LOG_LINE_MAX_CHARS) };
     const bytes = Buffer.byteLength(`${JSON.stringify(line)},`);

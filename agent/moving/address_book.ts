@@ -32,7 +32,7 @@ const adoptedShape = object({
   generation: integer(0),
   servers: list(serverUrl, NATS_SERVERS_MAX),
   authorities: list(certificate, ADOPTED_AUTHORITIES_MAX),
-  /** Whether `nats.servers` of `agent.json` is still in use. */
+  /** Whether the device still uses the addresses under `nats.servers` in `agent.json`. */
   keepsServers: flag,
   /** Whether `nats.caFile` is still trusted. */
   keepsCaFile: flag,

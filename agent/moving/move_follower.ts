@@ -18,10 +18,10 @@ import type { Rereads } from "../reporting/rereads.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
 
 /**
- * The agent reads the announced server addresses at regular intervals. It slows down in these cases:
- * - If it keeps failing to use the new addresses, it waits up to this many intervals between test connections. A test
- *   costs forty times the traffic of a read.
- * - If the server denies a read, it waits this many intervals, because the server logs each denial.
+ * The longest wait, counted in polling intervals, when the agent has trouble following the fleet to a new server:
+ * - If the new addresses keep failing, the agent waits up to this long between test connections. A test costs forty
+ *   times the traffic of a poll.
+ * - If the server denies a poll, the agent waits this long, because the server logs each denial.
  */
 const READS_PER_RETRY_MAX = 6;
 

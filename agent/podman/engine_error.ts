@@ -55,8 +55,8 @@ export class LostDownloadError extends FleetError {
 /** A registry has refused a pull because of its rate limit. */
 export class RegistryLimitError extends FleetError {
   /**
-   * The registry with the limit. Undefined if only Podman reported the limit, since Podman does not say which registry
-   * or mirror it asked.
+   * The registry that imposed the rate limit. Undefined if only Podman reported the limit, since Podman does not say
+   * which registry or mirror it asked.
    */
   readonly registry: string | undefined;
 
@@ -74,7 +74,7 @@ export class SilentPullError extends FleetError {
 }
 
 export class DiskFullError extends FleetError {
-  /** How much more space is needed at least, in bytes; 0 if that is unknown. */
+  /** The minimum additional disk space that is needed, in bytes; 0 if unknown. */
   readonly missingBytes: number;
 
   constructor(message: string, missingBytes = 0) {

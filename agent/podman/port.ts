@@ -48,7 +48,7 @@ export interface EngineContainer {
   /** The labels of the container and of its image. */
   readonly labels: Readonly<Record<string, string>>;
   readonly phase: ContainerPhase;
-  /** The engine's own name for the phase. */
+  /** The container's state in the engine's own words, such as `paused`. */
   readonly state: string;
   /** Last start, in s since the epoch; 0 if never started. */
   readonly startedAtS: number;
@@ -146,8 +146,8 @@ export interface Networking {
 export type PullProgress = NonNullable<DeploymentStatus["containers"][number]["pull"]>;
 
 /**
- * Tells the caller that a pull has added an image, even if the pull later failed or was aborted. It can be called more
- * than once per image. Once the promise resolves, cleaning up the image is the caller's job.
+ * Called when a pull has added an image, even if the pull later failed or was aborted. It can be called more than once
+ * per image. Once it resolves, whoever requested the pull is responsible for removing the image.
  */
 export type OnPulled = (id: string, image: string) => Promise<void>;
 
@@ -238,7 +238,7 @@ export interface ContainerEngine {
    * nothing was created
    */
   create(spec: ContainerSpec): Promise<string>;
-  /** Does nothing if the container is running. */
+  /** Starts a container, unless it is already running. */
   start(id: string): Promise<void>;
   /** Resumes a paused container. Podman refuses to stop a container while it is paused. */
   unpause(id: string): Promise<void>;

@@ -18,8 +18,8 @@ export const CLOCK_JUMP_MS = 1_000;
  */
 const NOTABLE_SKEW_MS = 60_000;
 /**
- * How long a measured skew below `NOTABLE_SKEW_MS` stays valid: 4 hours, or 2 days on a metered link. The unit is the
- * interval at which the agent rereads data from NATS (`Rereads.intervalMs`).
+ * How long a measured clock skew below `NOTABLE_SKEW_MS` stays valid, as a multiple of `Rereads.intervalMs`. That makes
+ * 4 hours, or 2 days on a metered link.
  */
 const SMALL_SKEW_INTERVALS = 8;
 

@@ -94,9 +94,9 @@ interface DeviceInfoState {
   readonly blocked?: string | undefined;
   readonly updater?: DeviceInfo["updater"];
   readonly workloads?: DeviceInfo["workloads"];
-  /** The part of the inventory that the agent has read itself. */
+  /** The facts about the machine (its inventory) that the agent has read itself. */
   readonly inventory?: Inventory;
-  /** The part of the inventory that the updater has read. */
+  /** The facts about the machine (its inventory) that the updater has read. */
   readonly machine?: Inventory | undefined;
   readonly hold?: DeviceInfo["hold"];
   readonly serverMove?: number | undefined;

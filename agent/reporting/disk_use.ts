@@ -18,8 +18,8 @@ const VISITED_MAX = 20_000;
 export interface Disk {
   readonly mount: DiskUse["mount"];
   /**
-   * Podman's storage folder, if this disk is a separate file system that holds it. `mount` is then still `/var`,
-   * because older operator versions reject a heartbeat with an unknown value there.
+   * Podman's storage folder, if this disk is a separate file system for Podman. `mount` still says `/var` in that case,
+   * because older operator versions reject a heartbeat with an unknown `mount`.
    */
   readonly podmanFolder?: string;
   readonly usedBytes: number;

@@ -26,13 +26,13 @@ import type { Vitals } from "./vitals.ts";
 
 /** Minimum interval between heartbeats triggered by a change, in ms. */
 export const HEARTBEAT_MIN_GAP_MS = 1_000;
-/** The heartbeat interval of an idle metered device, as a multiple of the usual interval: 15 minutes. */
+/** The heartbeat interval of an idle device on a metered link (15 minutes), as a multiple of the usual interval. */
 const METERED_INTERVALS = 30;
 /** After startup or a change, a metered device keeps the usual heartbeat rate for this many intervals (15 minutes). */
 const SETTLE_INTERVALS = 30;
 /**
- * An acknowledgement from NATS adds a quarter to a heartbeat's traffic, so only one routine heartbeat in this many asks
- * for it. An agent may therefore need 10 minutes to notice that its heartbeats are refused.
+ * Only one in this many routine heartbeats asks NATS for an acknowledgement, which adds a quarter to its traffic. An
+ * agent may therefore need 10 minutes to notice that its heartbeats are refused.
  */
 const ACKNOWLEDGED_ONE_IN = 20;
 /**
@@ -147,8 +147,8 @@ export class HeartbeatLoop {
       await pause(clock, intervalMs, reported.signal);
       if (reported.signal.aborted) return await report;
       if (this.#lastVitals === undefined) continue;
-      // The previous heartbeat might have announced a long pause for a metered link. This one overwrites it and
-      // announces no pause, so the operator expects the next heartbeat at the usual time.
+      // The previous heartbeat might have announced a long pause for a metered link. The heartbeat below announces no
+      // pause, so the operator expects the next one at the usual time.
       this.#quietUntilMs = null;
       bus.sendHeartbeat?.(deviceKey(deviceId), encode(this.#buildHeartbeat(this.#lastVitals)));
     }
@@ -271,7 +271,7 @@ export class Blockers {
     if (this.text() !== before || this.#causes.size !== size) this.#onChange();
   }
 
-  /** Lists every cause, also those that the length limit cuts from the text. Undefined if there are none. */
+  /** Lists every cause that blocks the agent, even those that do not fit in `text()`. Undefined if there are none. */
   causes(): BlockedCause[] | undefined {
     return this.#causes.size === 0 ? undefined : [...this.#causes.keys()];
   }

@@ -20,14 +20,14 @@ interface OwnDocumentOptions<T> {
   readonly rereads: Pick<Rereads, "isDue">;
   readonly clock: Clock;
   /**
-   * Called when the server turns out to have lost or changed the document. Set only for the `device-info` document: if
-   * that is lost, the device's other documents need checking too.
+   * Called when the server turns out to have lost or changed the document. Only the `device-info` document has this
+   * callback, because its loss means that the device's other documents need checking too.
    */
   readonly onLost?: (() => void) | undefined;
 }
 
 interface Cached<T> extends CopyTimes {
-  /** Null if the document is missing or unreadable. */
+  /** The cached content. Null if the document is missing or unreadable. */
   readonly value: T | null;
   /** The revision that the next write replaces; null if the document is missing. */
   readonly revision: number | null;
@@ -56,7 +56,7 @@ export class OwnDocument<T> {
   }
 
   /**
-   * Writes by compare-and-set, unless the content is unchanged.
+   * Writes the document to NATS by compare-and-set, unless its content is unchanged.
    *
    * @returns false on a conflict
    * @throws {FleetError} `E_BUS_*`

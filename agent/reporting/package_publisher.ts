@@ -63,7 +63,7 @@ export class PackagePublisher {
     this.#digest?.invalidate();
   }
 
-  /** Brings the stored list up to date. Never rejects: a failure is logged, and a later call tries again. */
+  /** Updates the package list in NATS. Never rejects: a failure is logged, and a later call tries again. */
   async publish(): Promise<void> {
     const { clock, log, rereads } = this.#options;
     if (this.#isPublishing || clock.monotonicMs() < this.#retryAtMs) return;
@@ -116,7 +116,7 @@ export class PackagePublisher {
       clock,
     });
     if ((await this.#digest.read())?.sha256 === sha256) return;
-    // The digest is written last, so that it proves that the list is stored.
+    // Write the package list before its digest, so that a stored digest proves that the list is stored too.
     await this.#bucket.put(packageListKey(deviceId), bytes);
     await this.#digest.write({ schema: PACKAGE_LIST_SCHEMA, sha256 });
   }

@@ -15,9 +15,8 @@ const METERED_FACTOR = 12;
  */
 const UNSYNCED_MS = 5 * 60_000;
 /**
- * A status document is reread once in this many reread intervals, which normally means every two hours. In between, the
- * device info document stands in for the statuses: the agent rereads it at every interval, and so notices if the server
- * has lost data.
+ * How many reread intervals pass between two rereads of a status document, which normally makes two hours. The agent
+ * notices lost data sooner than that, because it rereads its device info document at every interval.
  */
 const STOOD_IN_FOR_INTERVALS = 4;
 /**
@@ -86,9 +85,9 @@ export class Rereads {
   }
 
   /**
-   * Makes the rereads that were postponed after an outage due now.
+   * Ends the random delay after an outage, so that the postponed rereads from NATS are due now.
    *
-   * Called when the device's deployments or upgrade intents change, for two reasons:
+   * Called when the device's deployments or upgrade requests change, for two reasons:
    * - The operator now needs the device's statuses.
    * - The change could come from a restored backup. NATS could then have old statuses despite an unchanged device info.
    */

@@ -57,8 +57,8 @@ export class SupportProbe {
     const support = { enabled: this.#engine !== null, schema: DESIRED_ENTRY_SCHEMA_NEWEST };
     if (!support.enabled) return support;
     const granted = defined({ ...support, windows: true, allowedDevices: nonEmpty(this.#allowedDevices()) });
-    // The checks below apply to the agent's own user. Skip them for a custom socket, whose Podman may have other
-    // rights.
+    // The checks below apply to the agent's own user. Skip them if a custom Podman socket is configured, because that
+    // Podman might have other rights.
     if (this.#config.podman === null || this.#config.podman.socket !== undefined) return granted;
     if (this.#lacksMemoryController === undefined && !this.#isAsking) {
       await withDeadline(PODMAN_WAIT_MS, "ask Podman", () => this.#askPodman(), { clock: this.#clock }).catch(() => {});

@@ -184,7 +184,7 @@ export function installBytes({ artifact }: Pick<AgentUpgradeAttempt, "artifact">
 
 export type UpdaterAnswer =
   | { readonly kind: "accepted" }
-  /** The attempt ran earlier and will not run again. */
+  /** The updater has already run this upgrade attempt, and returns its outcome instead of running it again. */
   | { readonly kind: "replayed"; readonly outcome: AttemptOutcome }
   | { readonly kind: "reject"; readonly rejection: AgentRejection }
   | Deferral;
@@ -225,7 +225,7 @@ export interface StatusAuthor {
   readonly nowMs: number;
 }
 
-/** A status written by the agent itself, for an attempt that the updater is not running. */
+/** Builds the status of an upgrade that the updater is not running, such as a request that the agent rejects. */
 function statusAt(
   phase: UpgradePhase,
   intent: AgentIntent,
@@ -254,7 +254,7 @@ function statusAt(
   };
 }
 
-/** The status that is published before the attempt is sent to the updater. */
+/** Builds the `preparing` status, which the agent publishes before it sends an upgrade request to the updater. */
 export function preparingStatus(intent: ValidAgentIntent, author: StatusAuthor): AgentUpgradeStatus {
   return statusAt("preparing", intent, author, {});
 }
@@ -310,7 +310,7 @@ export interface MirrorFacts {
   readonly published: AgentUpgradeStatus | null;
   /** Identifies the upgrade that is currently requested in NATS (see {@link identityOf}). Null if there is none. */
   readonly intent: string | null;
-  /** Identity of the attempt that is being sent to the updater. */
+  /** Identifies the upgrade request that is being sent to the updater. Null if there is none. */
   readonly forwarding: string | null;
   readonly lastDrain: LastDrain | null;
   readonly nowMs: number;

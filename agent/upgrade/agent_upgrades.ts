@@ -202,7 +202,7 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
     }
     const { clock, deviceId, facts: { arch }, space } = this.#options;
     const facts = { deviceId, arch, updater, published: await this.status.read(), nowMs: clock.nowMs() };
-    // Disk space is measured only if it can change the decision.
+    // Decide without the free disk space first, so that it is measured only if it can change the decision.
     const decision = decideIntent(intent, { ...facts, freeBytes: null });
     if (decision.kind !== "forward") return decision;
     // Defer the upgrade until this agent has finished starting. Whatever delays its start, such as a broken Podman,

@@ -40,9 +40,9 @@ export interface IntentSource<I> {
   /** Decodes an entry. Returns null for a key that cannot hold an intent. */
   readonly read: (entry: BusEntry) => I | null;
   /**
-   * Lets the caller handle other documents that share the bucket with the intents. The cache skips a handled entry.
+   * Lets the caller handle an entry that shares the NATS bucket with the upgrade requests, but is not one itself.
    *
-   * @returns whether the entry was handled
+   * @returns true if the caller has handled the entry. The cache then skips it
    */
   readonly divert?: (entry: BusEntry) => boolean;
 }
@@ -82,7 +82,7 @@ export class IntentCache<I extends IntentHeader> {
     }, { retry: NATS_RETRY, clock, log });
   }
 
-  /** All cached intents, oldest first. */
+  /** All cached upgrade requests, oldest first. */
   get all(): I[] {
     return [...this.#intents.values()].sort((one, other) => one.revision - other.revision);
   }

@@ -30,7 +30,7 @@ const REST_FACTOR = 12;
 export interface ValidIntent<Attempt> extends IntentHeader {
   readonly kind: "attempt";
   readonly attempt: Attempt;
-  /** The document as received, including unknown fields: this is what is hashed and forwarded. */
+  /** The upgrade request as received, including unknown fields. The agent hashes and forwards this form. */
   readonly document: unknown;
   readonly digest: string;
 }
@@ -115,7 +115,8 @@ export class IntentLoop {
   }
 
   /**
-   * Runs the loop until the signal aborts. A request in flight is then abandoned, but the updater carries on with it.
+   * Runs the upgrade loop until the signal aborts. The agent then stops waiting for an answer to any request that it
+   * has sent, but the updater still carries the request out.
    */
   async run(signal: AbortSignal): Promise<void> {
     const { reconcilers } = this.#options;

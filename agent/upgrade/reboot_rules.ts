@@ -27,7 +27,7 @@ export interface RebootFacts extends Omit<SystemIntentFacts, "freeBytes"> {
   readonly uptimeMs: number | null;
 }
 
-/** The states in which a reboot is under way, done or rejected. In none of them does the agent request it again. */
+/** The states of a reboot that the agent must not request again, because it is under way, done or rejected. */
 type RebootProgress =
   /** The device has booted since the reboot was requested. The agent reports success after it sends a heartbeat. */
   | { readonly kind: "booted" }
@@ -91,8 +91,8 @@ export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): Reboot
   if (!goesByUptime && bootToEnd(attempt, published) !== bootId) return { kind: "booted" };
   const accepted = progressAtUpdater(attempt.attemptId, updater);
   if (accepted !== undefined) return accepted;
-  // The status already reads `rebooting`, so the updater may be unreachable because the shutdown has begun. Wait,
-  // rather than report the reboot as expired.
+  // If `rebooting` is already published and the updater is unreachable, the shutdown may have begun. Wait, rather than
+  // report the reboot as expired.
   if (updater === null && published !== null) return DEFERRALS.unavailable;
   if (clockSkewMs === null) return defer("ClockInsane", "the server's time is unknown");
   const serverMs = nowMs - clockSkewMs;

@@ -240,7 +240,7 @@ export function rejectedSystemStatus(
 }
 
 interface SystemMirrorFacts {
-  /** The updater's status. */
+  /** The system upgrade's status according to the updater. */
   readonly status: SystemUpgradeStatus;
   readonly published: SystemUpgradeStatus | null;
   /** A heartbeat that NATS acknowledged after the upgrade, which proves that the device is online. Null until then. */
@@ -260,12 +260,12 @@ export function needsHeartbeat(status: SystemUpgradeStatus): boolean {
   return status.phase === "succeeded" || isPartialUpgrade(status);
 }
 
-/** The status to publish, or null if there is nothing to publish now. */
+/** Returns the system upgrade status to publish to NATS, or null if there is nothing to publish now. */
 export function mirroredSystemStatus(
   { status, published, heartbeat, nowMs }: SystemMirrorFacts,
 ): SystemUpgradeStatus | null {
   if (published === null && isTerminalSystemPhase(status.phase)) {
-    // NATS deletes old statuses on purpose. Do not publish such a status again just because it is missing.
+    // NATS deletes statuses after a maximum age. Do not publish a status that old again just because it is missing.
     const ageMs = nowMs - Date.parse(status.completedAt ?? status.updatedAt);
     if (ageMs > SYSTEM_STATUS_MAX_AGE_S * 1_000) return null;
   }

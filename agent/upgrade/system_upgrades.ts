@@ -211,7 +211,7 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     const run = await this.#run(intent.identity);
     const published = await run.status.read();
     const facts = { deviceId, updater, published, lastDeferral, nowMs: clock.nowMs() };
-    // Clock skew and disk space are measured only if they can change the decision.
+    // Decide without clock skew and disk space first, so that they are measured only if they can change the decision.
     const decision = decideSystemIntent(intent, { ...facts, clockSkewMs: null, freeBytes: { usr: null, var: null } });
     if (decision.kind === "answered" && published !== null) {
       // A successful upgrade's status must also record the first heartbeat after the upgrade. `#mirror` adds that only
@@ -234,7 +234,7 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     const run = await this.#run(intent.identity);
     const published = await run.status.read();
     const facts = { bootId, deviceId, updater, published, lastDeferral, nowMs: clock.nowMs(), uptimeMs: uptimeMs() };
-    // The server is asked for its time only if that can change the decision.
+    // Decide without the server's time first, so that it is fetched only if it can change the decision.
     let decision = decideReboot(attempt, { ...facts, clockSkewMs: null });
     if (decision.kind === "defer") decision = decideReboot(attempt, { ...facts, clockSkewMs: await bus.clockSkewMs() });
     switch (decision.kind) {

@@ -188,7 +188,7 @@ type DesiredWorkload =
   | { readonly kind: "containers"; readonly containers: readonly WorkloadContainer[] }
   | { readonly kind: "unusable"; readonly reason: DeploymentReason; readonly error: string };
 
-/** Reads the workload of an entry whose common fields are already validated. */
+/** Decodes a deployment's containers from its desired-state entry, whose common fields must already be validated. */
 export function readWorkload(document: unknown): DesiredWorkload {
   const { schema, podmanV0 } = document as { schema: number; podmanV0?: unknown };
   if (schema > DESIRED_ENTRY_SCHEMA_NEWEST) {

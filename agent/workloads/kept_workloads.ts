@@ -54,7 +54,7 @@ const keptRollback = object({
   place: slotText,
   /** Hashes of the container configuration that failed, by which the agent recognizes that configuration again. */
   wish: slotText,
-  /** The deployment's generation. */
+  /** The version number of the deployment's spec at the time of the rollback. */
   generation: integer(1),
   tries: integer(1),
   reason: oneOfOr(DEPLOYMENT_REASONS, "StartFailed"),

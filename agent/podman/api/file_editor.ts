@@ -21,7 +21,7 @@ export interface FileEdit {
   readonly args?: readonly string[];
   /** The volumes to mount. The script finds each at `/volumes/NAME`. */
   readonly volumes?: readonly string[];
-  /** A file or folder of the device, which the script finds as `/file`. */
+  /** The path of a file or folder on the device. It is mounted at `/file` for the script. */
   readonly file?: string;
   /** Additional fields of Podman's create request, such as a network namespace to join. */
   readonly settings?: Readonly<Record<string, unknown>>;
@@ -39,9 +39,9 @@ export class FileEditor {
   }
 
   /**
-   * Runs an edit's script in the short-lived container, and waits for it to finish.
+   * Runs an edit's script in a temporary container, and waits for it to finish.
    *
-   * @throws `E_ENGINE_*`, also if the script fails
+   * @throws `E_ENGINE_*` if Podman or the script fails
    */
   run(what: string, edit: FileEdit): Promise<void> {
     const post = (path: string, status: number, body?: unknown) =>

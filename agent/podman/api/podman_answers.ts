@@ -35,7 +35,7 @@ export const listed = object({
   Status: optional(anyString),
   StartedAt: seconds,
   ExitedAt: seconds,
-  /** Whether Podman has seen the last run end. */
+  /** Whether Podman has seen the container's last run end. */
   Exited: optional(flag),
   ExitCode: seconds,
   /** The number of restarts. Podman 4.3 does not list it. */
@@ -150,14 +150,14 @@ export function refusalText(body: string): string {
   }
 }
 
-/** What one line of a pull's stream says. */
+/** One parsed line of the progress that Podman streams during an image pull. */
 export interface PullLine {
   readonly error?: string | undefined;
   /** The ID of the pulled image or, in Docker's format, of a layer. */
   readonly id?: string | undefined;
   /** Podman's own output. */
   readonly stream?: string | undefined;
-  /** In Docker's format: what is happening to the layer, and how much of it has arrived. */
+  /** What is happening to a layer. Only the Docker-compatible API reports this and `receivedBytes`. */
   readonly status?: string | undefined;
   readonly receivedBytes?: number | undefined;
 }

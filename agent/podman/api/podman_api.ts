@@ -11,9 +11,9 @@ import { type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http
 
 export class PodmanApi extends PodmanHttp {
   /**
-   * Sends a request, and returns the answer if it has an expected status.
+   * Sends a request to Podman, and returns the response if its HTTP status is one of `wanted`.
    *
-   * @throws {FleetError} the refusal, if the status is not one of `wanted`
+   * @throws {FleetError} with Podman's message, for any other status
    */
   async expect(request: PodmanRequest, wanted: readonly number[], signal?: AbortSignal): Promise<PodmanAnswer> {
     const answer = await this.ask({ ...request, signal });

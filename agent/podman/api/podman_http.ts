@@ -27,7 +27,7 @@ export interface PodmanRequest {
   /** The request body. Bytes are sent as they are, anything else as JSON. */
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
-  /** Default {@link PODMAN_REQUEST_TIMEOUT_MS}. */
+  /** The request's timeout, in ms. Defaults to {@link PODMAN_REQUEST_TIMEOUT_MS}. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal | undefined;
 }
@@ -160,7 +160,7 @@ class BoundedLine {
     this.#chars += kept.length;
   }
 
-  /** Returns the line and starts the next one. */
+  /** Returns the line that has been collected so far, and starts an empty one. */
   end(): string {
     const line = this.#pieces.join("");
     this.#pieces = [];

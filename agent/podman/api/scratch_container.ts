@@ -16,7 +16,7 @@ export class ScratchContainer {
   readonly #uses = new Mutex();
 
   /**
-   * Sets up the container's name without creating the container.
+   * Creates a handle for the temporary container called `name`. The container itself is not created yet.
    *
    * @param options Set `hasVolume` to also remove the volume of the same name whenever the container is removed
    */
@@ -27,7 +27,8 @@ export class ScratchContainer {
   }
 
   /**
-   * Runs `work`, which creates the container. Removes any leftover container first, and the new one afterwards.
+   * Runs `work`, which must create the temporary container, and removes that container afterwards. A leftover container
+   * of the same name is removed first.
    *
    * @param work Gets the container's path in Podman's API
    */

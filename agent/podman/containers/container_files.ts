@@ -50,7 +50,7 @@ export class ContainerFiles {
       return await create(secrets);
     } finally {
       for (const { Source } of secrets) this.#inUse.delete(Source);
-      // If this removal fails, the leftover secrets are removed after the next container with files is created.
+      // Ignore a failed removal. It is retried the next time that the agent creates a container with files.
       await this.#removeUnused().catch(() => {});
     }
   }

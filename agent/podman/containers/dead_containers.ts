@@ -42,7 +42,7 @@ export function isProcessGone(pid: number): boolean {
  */
 export type Death = "unrecorded" | "stuck";
 
-/** Shows a dead container as killed, since its real exit code is unknown. */
+/** Returns a copy of a dead container's data that says it was killed, since its real exit code is unknown. */
 export function asKilled(container: EngineContainer, death: Death): EngineContainer {
   const exit = { exitCode: KILLED_EXIT_CODE, exitedAtS: container.startedAtS };
   return { ...container, phase: "exited", state: "exited", ...exit, ...death === "stuck" && { isStuck: true } };

@@ -87,8 +87,8 @@ function isInGrace({ graceMs, startedMs }: Checks, atMs: number): boolean {
  */
 interface Probe {
   /**
-   * The start times of the container and of its last completed check. A restart or a new check result changes this
-   * value, and the agent then discards this `Probe`.
+   * Identifies the overdue check by two start times: the container's, and that of its last completed check. If either
+   * changes, the agent discards this `Probe`.
    */
   readonly silence: string;
   readonly firstMs: number;

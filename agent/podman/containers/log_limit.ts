@@ -53,7 +53,8 @@ export class LogLimit {
       this.#paths.set(id, file);
       if (file === "" || this.#sizeOf(file) <= maxBytes) continue;
       this.#notBeforeMs = clock.monotonicMs() + RETRY_MS;
-      // This is safe while the container runs. conmon writes in append mode, so its next line lands at offset 0.
+      // It is safe to empty the log while the container runs. Podman's log writer, conmon, opens the file in append
+      // mode, so its next line lands at offset 0.
       await editor.run(`empty the log of ${id.slice(0, 12)}`, { script: ": >/file", file });
       this.#notBeforeMs = 0;
     }

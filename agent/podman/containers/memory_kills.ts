@@ -16,7 +16,7 @@ import { type EngineContainer, KILLED_EXIT_CODE } from "../port.ts";
 const EVENTS_BEFORE_S = 60;
 const EVENTS_TIMEOUT_MS = 5_000;
 
-/** What inspecting a container has shown. */
+/** The evidence for an out-of-memory kill: the container's `OOMKilled` flag, and whether it has a memory limit. */
 export interface MemoryFacts {
   readonly isMarked: boolean;
   readonly hasLimit: boolean;

@@ -97,7 +97,10 @@ export class PastRuns {
     return { failedWith: this.#failedWith.get(id), wasStopped: this.#stopped.has(id) };
   }
 
-  /** Runs `start`, which starts the container, and updates what is remembered about the container's runs. */
+  /**
+   * Starts a container by calling `start`. Marks its cached restart count as outdated, and forgets that the agent had
+   * stopped it.
+   */
   async duringStart(id: string, start: () => Promise<void>): Promise<void> {
     const wasStopped = this.#stopped.delete(id);
     // Starting a container resets Podman's restart count, so mark the cached count as outdated.

@@ -70,7 +70,7 @@ export function specGenerator(
     image: engineReference(spec.image),
     labels: spec.labels,
     env: spec.env,
-    // Otherwise Podman would pass its own proxy settings, including the password, on to the container.
+    // Keep Podman from passing its own proxy settings, including the password, on to the container.
     httpproxy: false,
     restart_policy: spec.restartPolicy,
     stop_timeout: spec.stopTimeoutS,
@@ -183,7 +183,7 @@ function limitsOf({ cpuPercent, memoryMiB }: ContainerSpec): Record<string, unkn
   const period = 100_000;
   return {
     resource_limits: {
-      // Memory plus swap is twice the limit, as with podman run --memory.
+      // Podman's `swap` limits memory plus swap. Set it to twice the memory limit, as `podman run --memory` does.
       ...(memoryMiB === undefined ? {} : { memory: { limit, swap: 2 * limit } }),
       ...(cpuPercent === undefined ? {} : { cpu: { quota: cpuPercent * period / 100, period } }),
     },

@@ -18,7 +18,7 @@ import { dirname, join } from "node:path";
 const SYNC = "/bin/sync";
 
 export interface StorageLocation {
-  /** Podman's `graphRoot`. */
+  /** Podman's storage folder, which Podman calls `graphRoot`. */
   readonly root: string;
   /** The storage driver, normally `overlay` or `vfs`; the layers of any other driver are not checked. */
   readonly driver: string;

@@ -39,8 +39,8 @@ export interface LoanTerms {
    */
   readonly isRoutine?: boolean;
   /**
-   * By default, the reserve takes its disk space back after the operation. Set this to leave the space available
-   * instead, if the operation succeeds or if it fails.
+   * Leaves the freed disk space available if the operation succeeds (`on-success`) or fails (`on-failure`). By default,
+   * the agent reserves the space again after the operation.
    */
   readonly leavesRoom?: "on-success" | "on-failure";
 }
@@ -63,9 +63,7 @@ export class ReserveLoans implements AsyncDisposable {
    */
   readonly #mutex = new Mutex();
   #borrowers = 0;
-  /**
-   * How much disk space to leave free when the reserve is refilled, after the last operation that uses it has ended.
-   */
+  /** How much disk space to leave free when the reserve is refilled. That happens once no operation is using it. */
   #leftFree = NO_ROOM;
   /**
    * How many more times to try unfreezing the containers; above 0 while they may be frozen. It starts at 1, because the
@@ -83,7 +81,10 @@ export class ReserveLoans implements AsyncDisposable {
     return this.#borrowers > 0 || isFull(this.#options.reserve.free());
   }
 
-  /** Whether reserved space would be freed now: the disk is full, and more than `kept` is still reserved. */
+  /**
+   * Whether the agent would now free reserved disk space for an operation. That requires a full disk, and a reserve
+   * larger than `kept`.
+   */
   async wouldLend(kept = NO_ROOM): Promise<boolean> {
     return this.isDiskFull && (await this.#options.reserve.measure()).bytes > kept.bytes;
   }

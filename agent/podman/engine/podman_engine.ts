@@ -103,7 +103,7 @@ const STOP_TRIES_MAX = 10;
 const PORT_RELEASE_MS = 3_000;
 const PORT_RETRY_MS = 300;
 
-/** Names the version of Podman that has created a container. */
+/** The label that records which version of Podman created a container. */
 const VERSION_LABEL = `${OWN_LABEL_PREFIX}podman-version`;
 
 interface PodmanEngineOptions {
@@ -175,7 +175,8 @@ export class PodmanEngine implements ContainerEngine {
       machineRoot: this.#machineRoot,
       maxBytes: size,
     });
-    // These temporary secrets are not synced to disk, because one sync follows the container's creation.
+    // The temporary secrets that carry a container's files need no sync to disk of their own. Podman's storage is
+    // synced once after the container is created.
     this.#files = new ContainerFiles(new PodmanSecrets(this.#api, () => Promise.resolve()));
     this.#resuming = options.downloads && new ResumingPull(options.downloads, {
       api: this.#api,
@@ -194,8 +195,8 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   /**
-   * Sends a request that can start Podman's service. The first start after a boot needs disk space, so the request can
-   * use the agent's reserved space unless Podman is already answering.
+   * Sends a request that might cause Podman's service to start. The first start after a boot needs disk space. So
+   * unless Podman is already answering, the request may use the agent's reserved space.
    */
   async #reach<T>(request: () => Promise<T>): Promise<T> {
     try {

@@ -18,7 +18,7 @@ const HEADING = "# Written by fleet-agent for the name servers";
 
 export interface ResolvConf {
   readonly text: string;
-  /** Only the name servers that have an IPv4 address. */
+  /** The file's IPv4 name servers. IPv6 servers are left out. */
   readonly servers: string[];
   readonly writtenMs: number;
 }
@@ -43,7 +43,7 @@ export function readResolvConf(path: string): ResolvConf | undefined {
   }
 }
 
-/** Reads the device's file, or returns undefined if it names no server that a container could use. */
+/** Reads the device's `resolv.conf`. Returns undefined if it names no server that a container could use. */
 export function readDeviceResolvConf(machineRoot: string): DeviceResolvConf | undefined {
   const main = readResolvConf(`${machineRoot}/etc/resolv.conf`);
   const isRemote = (server: string) => !server.startsWith("127.");

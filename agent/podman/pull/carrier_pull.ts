@@ -104,9 +104,9 @@ export class CarrierPull {
   }
 
   /**
-   * Looks for the image, reusing the manifest of an earlier try unless that manifest is stale.
+   * Finds a registry or mirror that has the image. Reuses the manifest of an earlier try, unless it is stale.
    *
-   * @returns a source that has the image, and the record that holds the image's manifest
+   * @returns the registry or mirror, and the pull's record, which holds the image's manifest
    */
   async #find(): Promise<{ found: FoundImage; stored: PullRecord }> {
     const pull = this.#pull;
@@ -115,8 +115,8 @@ export class CarrierPull {
       try {
         return { found: await new ImageSearch(pull, stored.manifest).find(), stored };
       } catch (error) {
-        // After a permanent failure, go on to fetch the manifest again: the tag may now point to another image, and the
-        // registry may have deleted the old one.
+        // If the search with the stored manifest failed permanently, go on to fetch a new manifest. The tag may now
+        // point to another image, and the registry may have deleted the old one.
         if (!isFleetError(error) || isRetryable(error)) throw error;
       }
     }
@@ -175,8 +175,8 @@ export class CarrierPull {
       }
       // Give up if Podman asks only for layers that were already downloaded, because another round would not help.
       //
-      // A later round can also ask for new layers, though rarely. Podman had those at first, and lost them when the
-      // damaged carrier or another image was removed.
+      // Rarely, Podman asks for additional layers in a later round. It had those layers at first, but lost them when an
+      // image was removed, such as a damaged temporary image (a carrier).
       if (lacking.every(({ digest }) => needed.has(digest))) throw new LeftToPodman("a downloaded layer has gone");
       for (const layer of lacking) needed.set(layer.digest, layer);
       files = { paths: await this.#download(found, [...needed.values()]), areGivenAway };

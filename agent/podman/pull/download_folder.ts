@@ -204,7 +204,11 @@ export class DownloadFolder {
     }
   }
 
-  /** Reads a blob back from the disk. @returns its path if it has the right digest */
+  /**
+   * Verifies a downloaded blob.
+   *
+   * @returns the path of its file, or undefined if the file is missing or has the wrong digest
+   */
   async verify(blob: OciDescriptor, signal: AbortSignal): Promise<string | undefined> {
     const found = await this.#find(blob);
     if (found === undefined) return undefined;

@@ -36,8 +36,8 @@ import type { RegistryLimits } from "../registry/registry_limits.ts";
  */
 const BLOB_IDLE_MAX_MS = 5 * 60_000;
 /**
- * Limits how long a blob's download retries a busy registry. The limit is this number times the longest pause between
- * two tries (`resumeMaxMs`), which by default makes a minute.
+ * How long a blob's download keeps retrying a busy registry, as a multiple of the longest pause between two tries
+ * (`resumeMaxMs`). By default, the total is a minute.
  */
 const BUSY_PAUSES_MAX = 4;
 /** The agent stops resuming a blob once it has re-downloaded more than this many bytes that it already had. */
@@ -66,7 +66,7 @@ export interface DownloadContext {
   readonly signal: AbortSignal;
 }
 
-/** A source that has the image. */
+/** An image's manifest, and the registry or mirror at which the image was found. */
 export interface FoundImage {
   readonly manifest: ImageManifest;
   readonly access: SourceAccess;
@@ -88,7 +88,7 @@ function openRun({ bounds = {}, clock, image, signal }: DownloadContext, { acces
 function openSession({ authorizations }: DownloadContext, run: FetchRun, route: Route): RegistrySession {
   const { access: { isInsecure, login, registry, repository }, isPlainHttp } = route;
   const host = registry === "docker.io" ? "registry-1.docker.io" : registry;
-  // The scheme is part of the key, because a token that came over TLS must not be sent in the clear.
+  // Cache tokens for HTTP and HTTPS separately, because a token that came over TLS must not be sent in the clear.
   const key = JSON.stringify([isPlainHttp, host, repository, login]);
   const authorization = authorizations.get(key) ?? {};
   authorizations.set(key, authorization);
@@ -132,7 +132,7 @@ export class ImageSearch {
   readonly #speaksTls = new Set<SourceAccess>();
 
   /**
-   * Creates a search.
+   * Prepares a search for an image in its mirrors and its registry.
    *
    * @param stored The image's manifest, if an earlier try fetched it. Reusing it saves a request that would count
    * against the registry's pull limit
@@ -249,8 +249,8 @@ async function* downloadRemainder(
   using run = openRun({ ...context, signal: AbortSignal.any([context.signal, idle.signal]) }, found);
   const session = openSession(context, run, found);
   let receivedAtMs = context.clock.monotonicMs();
-  // This is called only for bytes of the blob, and not for a response that delivers an authentication token. A token
-  // must not reset the idle timeout or add to `repeatedBytes`.
+  // `onReceived` is called only for bytes of the blob, and not for a response that delivers an authentication token. A
+  // token must not reset the idle timeout or add to `repeatedBytes`.
   const onReceived = (sizeBytes: number) => {
     repeatedBytes += sizeBytes;
     receivedAtMs = context.clock.monotonicMs();

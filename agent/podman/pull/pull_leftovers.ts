@@ -82,7 +82,8 @@ export class PullLeftovers {
   }
 
   /**
-   * Saves a record and ignores a failure, because a pull or a removal must go ahead even on a full or read-only disk.
+   * Saves a pull's record. A failure is ignored, because an image must be pulled or removed even if the record's disk
+   * is full or read-only.
    */
   async #trySave(record: PullRecord): Promise<void> {
     try {
@@ -147,9 +148,9 @@ export class PullLeftovers {
       ...blankRecord(id, image),
       layers: [...known].slice(-OCI_LAYERS_MAX),
       openRequests: openRequests + 1,
-      // Record which image ID this name has before the pull. A different ID later shows that the agent added the image.
-      // If an earlier pull could still be running, reuse the ID that it recorded. A new lookup could find the image
-      // that the earlier pull has added.
+      // Record the ID that the image's name has before the pull. A different ID later shows that the agent added the
+      // image. If an earlier pull could still be running, reuse the ID that it recorded, because a new lookup could
+      // find the image that this earlier pull has added.
       formerId: openRequests > 0 ? formerId : await this.#storage.lookUp(image),
     };
     await this.#trySave(record);

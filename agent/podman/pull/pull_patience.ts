@@ -11,8 +11,8 @@ import type { PullRecord } from "./download_folder.ts";
  */
 export const PULL_DOUBT_MS = 60 * 60_000;
 /**
- * The first wait between two tries by Podman, in ms. Each later wait is four times as long. These waits apply when the
- * agent reaches a registry but gets no layers from it, and therefore asks Podman without waiting for `PULL_DOUBT_MS`.
+ * The first wait between two attempts to let Podman download an image, in ms. Each later wait is four times as long.
+ * The agent makes these attempts, without waiting for `PULL_DOUBT_MS`, if it reaches a registry but gets no layers.
  */
 const PODMAN_RETRY_MIN_MS = 60_000;
 
@@ -27,8 +27,8 @@ export function isManifestStale(
   idleMs: number,
 ): boolean {
   // Keep the stored manifest once the layers are unpacked. Only Podman's final pull remains, and Podman looks up the
-  // tag itself. A registry counts each lookup against its rate limit, so one more by the agent could get Podman's
-  // refused.
+  // tag itself. Each lookup counts against the registry's rate limit, so an extra lookup by the agent could make the
+  // registry refuse Podman.
   if (record.isUnpacked) return false;
   return record.generation !== generation || idleMs >= PULL_DOUBT_MS;
 }
@@ -43,7 +43,7 @@ interface Interruption {
   readonly answeredTries: number;
   /** How long the download has been failing without progress, in ms. A try by Podman restarts the count. */
   readonly outageMs: number;
-  /** Podman's tries since the last progress. */
+  /** How often Podman has been asked to try the download since it last made progress. */
   readonly podmanTries: number;
 }
 

@@ -79,8 +79,8 @@ interface RetryState {
   /** When the pull last made progress, by receiving bytes of a layer or by looking up the image's tag. */
   activeAtMs: number;
   /**
-   * Set while the download keeps breaking off without progress. Says when that began, and how often Podman has been
-   * asked to try instead.
+   * Set while the download keeps failing without progress. `sinceMs` is when the failures began or Podman last tried,
+   * and `podmanTries` counts how often Podman was asked to download the image instead.
    */
   outage: { readonly sinceMs: number; readonly podmanTries: number } | undefined;
 }
@@ -154,8 +154,8 @@ export class ResumingPull {
         await this.#fetchLayers(pull);
       } catch (error) {
         request.signal.throwIfAborted();
-        // If the fault is the agent's own, let Podman try the download. For example, the agent might be unable to open
-        // a port or to write to its folder.
+        // Rethrow Podman's errors. After any other error, let Podman try the download. For example, the agent might be
+        // unable to open a port or to write to its folder.
         if (isFleetError(error) && error.code.startsWith("E_ENGINE_")) throw error;
         await this.#leaveToPodman(pull ?? request, errorText(error));
       }

@@ -38,7 +38,7 @@ function normalizeReference(reference: string): string {
   return reference.replace(/^index\.docker\.io\//, "docker.io/").replace(/^docker\.io\/(?=[^/]+$)/, "$&library/");
 }
 
-/** How many characters of a reference a prefix covers; 0 if it does not match. */
+/** Returns how many characters of an image reference a prefix from `registries.conf` matches; 0 for no match. */
 function coveredChars(reference: string, prefix: string): number {
   if (prefix.startsWith("*.")) {
     const host = registryOf(reference).replace(/:\d+$/, "");

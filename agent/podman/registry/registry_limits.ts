@@ -36,7 +36,7 @@ function nextWait(last: Wait | undefined, askedMs: number | undefined, nowMs: nu
   return { endsAtMs: nowMs + Math.min(RETRY_AFTER_MAX_MS, askedMs ?? ownMs), earlier, askedMs };
 }
 
-/** The pull that has hit a rate limit. */
+/** The image and registry login of a pull. The login's user determines which rate limit applies. */
 interface Asker {
   readonly image: string;
   readonly login?: RegistryLogin | undefined;

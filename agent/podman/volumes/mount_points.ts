@@ -29,7 +29,7 @@ const mountRecord = object({
 type MountRecord = Decoded<typeof mountRecord>;
 
 export interface MountingContainer {
-  /** Whether the container has no process and is not about to get one, so that nothing is mounted. */
+  /** Whether the container is neither running nor about to run, so that none of its mounts are active. */
   readonly isIdle: boolean;
   readonly hasRun: boolean;
   /** The names of the container's volumes, keyed by mount target. */
@@ -45,7 +45,7 @@ export interface VolumeEdit {
    */
   readonly action: "remove-file" | "remove-folder" | "chown";
   readonly volume: string;
-  /** The absolute path, with the volume as the root. */
+  /** The path inside the volume, where `/` is the volume's root. */
   readonly path: string;
   /** The owner, as `UID:GID`. */
   readonly owner: string;

@@ -27,7 +27,7 @@ export async function keepVolume(api: PodmanApi, volume: string): Promise<boolea
   const users = await containersWith(api, what, volume);
   if (users.some(isKeeper)) return false;
   const body = {
-    // The name is random, because a creation that a power cut interrupts can leave its name taken.
+    // Use a random name, because a power cut during an earlier creation could have left a fixed name taken.
     name: KEEPER_PREFIX + crypto.randomUUID().slice(0, 8),
     // This container never runs, so any existing path will do as its root file system.
     rootfs: "/dev/null",

@@ -53,7 +53,7 @@ export interface ChangeOptions extends ApplyOptions {
   readonly deviceId: string;
   readonly formerIds?: FormerIds | undefined;
   readonly clock: Clock;
-  /** How long the new containers must run. */
+  /** How long the new containers must run for the change to succeed, in ms. */
   readonly provenMs: number;
   /**
    * Whether the change window (the hours in which updates are allowed) has closed. It is checked after the image pulls,
@@ -66,17 +66,17 @@ export interface ChangeOptions extends ApplyOptions {
    * @returns whether the record is on disk, so that a restarted agent would know which containers to restore
    */
   begin(): Promise<boolean>;
-  /** Records the new workload as the one in service. */
+  /** Records that the update has succeeded, so the deployment's new version is now the current one. */
   commit(): Promise<void>;
-  /** Records that the old workload stays in service. */
+  /** Records that the update was abandoned, so the deployment's old version remains the current one. */
   abandon(outcome: Applied): Promise<void>;
-  /** Takes the device's existing containers, and plans the steps that make them match the workloads in service. */
+  /** Plans the steps that make the device's existing containers match each deployment's current version. */
   replan(containers: readonly EngineContainer[]): readonly SlotPlan[];
   /** Called when the new containers have started and only have to be verified. */
   readonly onStarted: () => void;
   /**
-   * Aborts when the change is no longer desired. That undoes a switch whose new containers have not started yet or are
-   * waiting for a health check or a job.
+   * Aborts when the update is no longer desired. The update is then undone if its new containers have not started yet,
+   * or are waiting for a health check or a job.
    */
   readonly cancelled: AbortSignal;
   /** Aborts when the container loop ends. An unfinished switch is then undone, or left for the next loop to resume. */
@@ -133,9 +133,10 @@ async function switchWorkload(
   const isRecorded = await options.begin();
   const isRemoved = (one: Outgoing) =>
     one.removal === "first" || one.removal === "early" && isRecorded && !spared.has(one);
-  // An agent shutdown normally undoes an unfinished switch, by starting the old containers again. Avoid that if:
-  // - The workload forbids rollbacks, or the switch was resumed. The old containers could find half-migrated data.
-  // - The switch is itself a rollback. The old containers are then the ones that crash.
+  // When the agent shuts down, it normally undoes an unfinished update by starting the old containers again. Avoid
+  // undoing the update in these cases:
+  // - The workload forbids rollbacks, or the update was resumed. The old containers could find half-migrated data.
+  // - The update is itself a rollback. The old containers are then the ones that crash.
   const mustGoOn = !change.workload.rollBack || change.isResumed || change.isGoingBack;
   const outlivesLoop = mustGoOn && isRecorded &&
     change.outgoing.every((one) => isRemoved(one) || one.removal === "last");
@@ -155,7 +156,7 @@ async function switchWorkload(
       : {
         kind: "rolled-back",
         key,
-        // Keep the start of the `error` text: older versions of the control plane recognize a rollback by it.
+        // Do not reword the start of the `error` text: older control planes recognize a rollback by it.
         failure: {
           ...problem,
           serving: "restored",
@@ -235,7 +236,7 @@ async function tryOut(
   return await areProven(change, created, undone, options);
 }
 
-/** Stops a container, even one that has exited, which Podman would otherwise restart by its restart policy. */
+/** Stops a container. Even an exited container needs this, because its restart policy could start it again. */
 async function stop({ id, phase }: EngineContainer, { engine, onProgress }: ApplyOptions): Promise<void> {
   const stopContainer = () => callEngine("stop", () => engine.stop(id));
   await (phase === "running" ? stopContainer() : succeeds(stopContainer));
@@ -335,7 +336,7 @@ async function areProven(
       );
     }
     if (nowMs - lastStartMs < provenMs) await clock.sleep(CONTAINER_LOOK_MS);
-    // Stop waiting on an abort, because a health check or a job can take longer than the agent has to shut down.
+    // If the signal has aborted, stop waiting. A health check or a job can outlast the agent's time to shut down.
     else if (signal.aborted) return false;
     else await pause(clock, WORKLOAD_SETTLE_MS, signal);
   }

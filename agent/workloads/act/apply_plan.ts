@@ -68,7 +68,7 @@ async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<Upkeep
   const { changes, clock, onApplied, restarts, upkeepAttempts } = options;
   const mustWait = (slot: SlotPlan) => restarts.isBackingOff(slot) || changes.awaitsPort(slot);
   const due = plan.upkeep.filter((slot) => slot.steps.length > 0 && !mustWait(slot));
-  /** Whether each new deployment has all its images, keyed by ID. Its containers are created only once it does. */
+  /** For each new deployment's ID, whether all its images are on the device. Its containers wait until they are. */
   const hasImages = new Map<string, boolean>();
   const touched = new Set<string>();
   let hasChanged = false;

@@ -82,7 +82,7 @@ export function applySteps(slot: SlotPlan, options: ApplyOptions): Promise<Appli
   });
 }
 
-/** Turns the failure of a step, or of the engine, into a result. */
+/** Runs `work`. If a step fails or Podman is unreachable, returns that as a result instead of throwing. */
 export async function outcomeOf(work: () => Promise<Applied>): Promise<Applied> {
   try {
     return await work();
@@ -174,7 +174,7 @@ async function serveMeanwhile(id: string, { engine, gate }: ApplyOptions): Promi
   }
 }
 
-/** The container that an earlier step created. */
+/** Passes the ID of a newly created container on to the later steps. The ID is null until then. */
 interface Created {
   id: string | null;
 }

@@ -54,7 +54,7 @@ export class Cleanup {
     // begun since the plan was made.
     if (changes.trials.size > 0) return;
     if (plan.mayPrune) await this.#prune(plan);
-    // Refill the disk reserve even if pruning has failed or must wait, as it does for as long as NATS is away.
+    // Refill the reserved disk space even if pruning has failed or was skipped, as it is throughout a NATS outage.
     await engine.reserveSpace();
   }
 
@@ -77,7 +77,7 @@ export class Cleanup {
         // Removing unused networks is safe. If a workload is deployed again, the agent creates a new network for it.
         for (const id of [deviceId, ...formerIds?.ids ?? []]) await engine.networking.prune({ [LABELS.device]: id });
       }
-      // Downloads and volumes come last, so that an error there does not keep images from being pruned.
+      // Clean up downloads and volumes last, so that an error in those steps does not keep images from being pruned.
       if (puller.isIdle) await images.discardDownloads();
       await volumes.prune();
     } catch (error) {

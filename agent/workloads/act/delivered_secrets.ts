@@ -88,7 +88,7 @@ export class DeliveredSecrets {
       if (env !== undefined && value.includes(0)) {
         throw engineError("E_ENGINE_REFUSED", `Cannot set ${env}: the secret has a NUL byte; mount it as a file`);
       }
-      // Recorded before the request, because a request that fails may still have created the secret.
+      // Remember the name before creating the secret, because even a failed request may have created it.
       stored.add(name);
       await engine.secretStore.create(name, value);
     }

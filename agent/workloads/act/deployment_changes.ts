@@ -43,7 +43,10 @@ interface DeploymentChangesOptions {
    * @returns whether the state is on disk
    */
   readonly save: () => Promise<boolean>;
-  /** Called when a trial moves to the background. `ended` resolves with the trial's result, or rejects on a bug. */
+  /**
+   * Called when the trial of new containers continues in the background. `ended` resolves with the trial's result, or
+   * rejects on a bug.
+   */
   readonly onEnd: (ended: Promise<Applied>) => void;
 }
 
@@ -65,14 +68,14 @@ export class DeploymentChanges {
     this.attempts = new SlotAttempts(options.backoff);
   }
 
-  /** Restores what the previous agent process saved. */
+  /** Restores the deployment records and the rollbacks that the previous agent process saved. */
   restore({ deployments = [], refusals }: KeptWorkloads): void {
     const nowMs = this.#options.clock.monotonicMs();
     this.attempts.restore(refusals, nowMs);
     for (const record of restoredRecords(deployments, nowMs)) this.#records.set(record.deploymentId, record);
   }
 
-  /** What to save for the next agent process. */
+  /** The deployment records and the rollbacks to save for the next agent process. */
   get kept(): Pick<KeptWorkloads, "deployments" | "refusals"> {
     const deployments = recordsToKeep([...this.#records.values()], this.#options.clock.monotonicMs());
     return { refusals: this.attempts.rollbacks, ...deployments.length > 0 && { deployments } };
@@ -88,7 +91,7 @@ export class DeploymentChanges {
     return this.#trials;
   }
 
-  /** When the next check or retry is due; infinity if there is none. */
+  /** When to next check a recent update for crashes, or retry a failed update. Infinity if neither is pending. */
   nextDueMs(nowMs: number): number {
     const isWatching = [...this.#records.values()].some(({ watch }) => watch !== undefined);
     return Math.min(this.attempts.nextDueMs(nowMs), isWatching ? nowMs + WATCH_LOOK_MS : Infinity);
@@ -224,8 +227,8 @@ export class DeploymentChanges {
     if (applied.kind !== "failed" && applied.kind !== "rolled-back") return;
     const slot = slots.find(({ key }) => key === applied.key) ?? slots[0];
     if (slot === undefined) return;
-    // Retries after a rollback wait longer, because each one interrupts the old containers. If those are down too,
-    // there is nothing to interrupt, so treat this as an ordinary failure.
+    // Retries after a rollback wait longer, because each retry interrupts the old containers. If the old containers are
+    // down too, there is nothing to interrupt, so treat the rollback as an ordinary failure.
     const isRolledBack = applied.kind === "rolled-back" && !applied.isDown;
     if (isRolledBack) this.attempts.recordRollback(slot, applied.failure, nowMs);
     else this.attempts.recordFailure(slot, applied.failure, nowMs);

@@ -45,9 +45,9 @@ interface Attempts {
 export interface SlotAttemptsOptions {
   /** Source of randomness in [0, 1). */
   readonly random: () => number;
-  /** Default {@link WORKLOAD_RETRY_MIN_MS}. */
+  /** The initial delay before a retry, in ms. Defaults to {@link WORKLOAD_RETRY_MIN_MS}. */
   readonly retryMinMs?: number;
-  /** Default {@link WORKLOAD_RETRY_MAX_MS}. */
+  /** The maximum delay before a retry, in ms. Defaults to {@link WORKLOAD_RETRY_MAX_MS}. */
   readonly retryMaxMs?: number;
 }
 
@@ -235,7 +235,7 @@ export class SlotAttempts {
     return this.#ensureAttempts(slot).tries > 0;
   }
 
-  /** When the next backoff ends; infinity if there is none. */
+  /** When the next retry of any container is due. Infinity if no container is waiting for a retry. */
   nextDueMs(nowMs: number): number {
     const due = [...this.#slots.values()]
       .flatMap(({ notBeforeMs, rollback }) => [notBeforeMs, rollback?.notBeforeMs ?? 0])

@@ -40,13 +40,13 @@ const LISTINGS_MAX = 3;
 interface DesiredStateOptions {
   readonly deviceId: string;
   readonly bucket: KvBucket;
-  /** Where downloaded entries are kept. */
+  /** The folder that caches the downloaded entries of the desired state. */
   readonly folder: EntryFolder;
   readonly blockers: Blockers;
   readonly clock: Clock;
   readonly log: Logger;
   readonly onProgress: () => void;
-  /** Called after each snapshot that was applied. */
+  /** Called each time that the agent has read and accepted the whole desired state. */
   readonly onChange?: () => void;
 }
 
@@ -88,7 +88,7 @@ export class DesiredStateFollower {
     return this.#current;
   }
 
-  /** Makes the watch list the keys again. Call this when the server has lost data. */
+  /** Makes the NATS watch list the desired state's keys again. Call this when the server has lost data. */
   invalidate(): void {
     this.#informer?.relist();
   }
@@ -143,7 +143,7 @@ export class DesiredStateFollower {
     const { deviceId, onProgress } = this.#options;
     const listed = new Map<string, BusEntry>();
     const { lastRevision } = await this.#keys.snapshot(desiredStateFilter(deviceId), (entry) => {
-      // Each entry is reported as progress, so that the watchdog does not mistake a slow link for a hung agent.
+      // Report progress for each key, so that the watchdog does not mistake a slow link for a hung agent.
       onProgress();
       if (entry.deleted) listed.delete(entry.key);
       else if (listed.has(entry.key) || listed.size < DESIRED_ENTRIES_MAX + 2) listed.set(entry.key, entry);
@@ -176,8 +176,7 @@ export class DesiredStateFollower {
     } catch (error) {
       if (++this.#failedDownloads >= FAILED_DOWNLOADS_REPORTED) {
         blockers.set("desired-state", `a download keeps failing: ${errorText(error)}`);
-        // The problem that was just reported is cleared only by a successful read of the whole desired state, so
-        // schedule such a read.
+        // Schedule a read of the whole desired state, because only a successful read clears the problem reported above.
         this.#takeAgain();
       }
       throw error;

@@ -36,7 +36,7 @@ interface EntryCacheOptions extends EntryFolder {
 
 interface Cached {
   readonly entry: BusEntry;
-  /** The sequence number of the entry's download, from 1; 0 if the entry was read from disk. */
+  /** Which download fetched this entry, counting from 1. It is 0 if the entry was read from disk. */
   readonly download: number;
 }
 

@@ -50,8 +50,9 @@ function plainWorkload(
 ): DesiredStateEntry["workload"] {
   if (workload.kind !== "containers") return workload;
   const podmanV0 = { containers: [...workload.containers] };
-  // Skip the check for privileged ports if older agents could run this workload too. They did not check ports, and root
-  // can allow Podman's helpers to bind low ports. So the check could reject a workload that is already running.
+  // Skip the check for privileged ports if older agents could run this workload too. Older agents did not check ports,
+  // and root can allow Podman's helpers to bind low ports. So the check could reject a workload that is already
+  // running.
   const isEarlier = entrySchemaOf(podmanV0) < VALUES_ENTRY_SCHEMA;
   const unfit = whyUnfit(support && isEarlier ? { ...support, lowestPort: 1 } : support, podmanV0) ??
     missingLabel(values.labels, podmanV0);

@@ -31,8 +31,8 @@ const DOWNLOAD_RETRY_MAX_MS = 24 * 60 * 60_000;
  */
 const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
 /**
- * After an image had no room to unpack, at least this many bytes must be freed before it is downloaded again. Waiting
- * alone is not enough.
+ * If the disk filled up while an image was being unpacked, at least this many bytes must be freed before the image is
+ * downloaded again. Waiting alone is not enough.
  */
 const FULL_RETRY_FREED_MIN_BYTES = 1_024 * 1_024;
 
@@ -43,7 +43,7 @@ type ImageEngine = Pick<
 
 type LoginFor = (image: string) => Promise<RegistryLogin | undefined>;
 
-/** The images that the device has a use for. */
+/** The images that the device still needs or wants to keep. */
 interface Reserved {
   /** The image references of the desired containers, each with its deployment's generation. */
   readonly wanted: ReadonlyMap<string, number>;
@@ -58,8 +58,8 @@ interface Reserved {
  */
 interface PullBackoff {
   /**
-   * The error of the failed pull. Undefined once the wait is over. The backoff is then kept only so that the next wait
-   * is longer.
+   * The error of the failed pull. It is cleared once the wait is over, but the rest of the backoff stays, so that the
+   * next wait is longer.
    */
   readonly error: unknown;
   readonly generation: number | undefined;
@@ -278,9 +278,9 @@ export class FetchedImages {
   }
 
   /**
-   * Rethrows the last pull's error if it is too early to retry. Otherwise clears the wait, so that it cannot come back.
-   * For example, freed disk space ends a wait early, and the new download fills that space. The old wait must not apply
-   * again at that point.
+   * Rethrows the error of an image's last pull if it is too early to retry. Otherwise ends the wait for good. For
+   * example, freed disk space can end a wait early, and the old wait must not resume when the new download fills that
+   * space.
    */
   async #throwIfWaiting(image: string): Promise<void> {
     const last = this.#backoffs.get(image);

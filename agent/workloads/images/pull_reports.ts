@@ -12,13 +12,13 @@ import type { PullProgress } from "../../podman/port.ts";
  * delay doubles after each report.
  */
 export const PULL_REPORT_MIN_MS = 5_000;
-/** Longest time between two reports, in ms. */
+/** The longest time between two reports of a pull's progress, in ms. */
 export const PULL_REPORT_MAX_MS = 5 * 60_000;
 
 interface Report {
   latest: PullProgress;
   shown?: PullProgress;
-  /** The pause that follows the next report. */
+  /** How long to wait after the next progress report before sending another, in ms. */
   pauseMs: number;
   dueMs: number;
 }

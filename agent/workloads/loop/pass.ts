@@ -38,7 +38,7 @@ export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<Ne
   // wait: either Podman is unreachable or changes are forbidden for now, so a new plan would be abandoned too.
   if (outcome === "stale") return parts.desiredState() === plan.desired ? "when-due" : "at-once";
 
-  // The report comes before the cleanup, which can be slow and changes no status.
+  // Report the status before the cleanup, because the cleanup can be slow and changes no status.
   report(plan, parts);
   await parts.cleanup.run(plan);
   return "when-due";

@@ -98,8 +98,8 @@ export class WorkloadLoop {
   }
 
   /**
-   * Waits until the next iteration is due. Halfway, it looks for new name servers, so that the containers have them
-   * within a minute even if that takes a restart.
+   * Waits until the loop's next iteration is due. Halfway through, it checks whether the device has new name servers.
+   * Containers thus get them within a minute, even if a container must restart for that.
    */
   async #idle(signal: AbortSignal): Promise<void> {
     const { clock, lateDns, resyncMs } = this.#parts;

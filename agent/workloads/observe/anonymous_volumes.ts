@@ -52,7 +52,7 @@ export class AnonymousVolumes {
     this.#log = log;
   }
 
-  /** Restores what the previous agent process saved. */
+  /** Restores the list of anonymous volumes that the previous agent process saved. */
   restore(volumes: readonly KeptVolume[]): void {
     const nowMs = this.#clock.monotonicMs();
     this.#volumes = volumes.map(({ isSpared, leftHours = VOLUMES_WAIT_HOURS, ...volume }) =>
@@ -60,7 +60,7 @@ export class AnonymousVolumes {
     );
   }
 
-  /** What to save for the next agent process. */
+  /** The list of anonymous volumes to save for the next agent process. */
   get kept(): KeptVolume[] {
     const nowMs = this.#clock.monotonicMs();
     return this.#volumes.map(({ endsMs, ...volume }): KeptVolume => {
@@ -75,7 +75,7 @@ export class AnonymousVolumes {
     for (const { name, target } of volumes) {
       const volume = { slot, deployment: owner.deployment, name, target };
       const index = this.#volumes.findLastIndex((known) => known.target === target && isOfContainer(known, owner));
-      // A known volume keeps its place, so that the saved file does not change with the order of Podman's list.
+      // Update a known volume in place, so that the saved file does not change with the order of Podman's list.
       this.#volumes = index < 0
         ? [...this.#volumes, volume].slice(-KEPT_VOLUMES_MAX)
         : this.#volumes.with(index, volume);

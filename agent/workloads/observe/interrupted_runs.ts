@@ -43,13 +43,13 @@ export class InterruptedRuns {
     this.#bootId = bootId;
   }
 
-  /** Restores what the previous agent process saved. */
+  /** Restores the interrupted container runs and the agent's stop time that the previous agent process saved. */
   restore({ interruptedRuns = [], lastStop }: Kept): void {
     this.#interrupted = interruptedRuns;
     this.#earlierStop = lastStop;
   }
 
-  /** What to save for the next agent process. */
+  /** The interrupted container runs and the agent's stop time, to be saved for the next agent process. */
   get kept(): Kept {
     const lastStop = this.#ownStop ?? this.#earlierStop;
     return {

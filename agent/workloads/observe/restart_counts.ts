@@ -19,9 +19,11 @@ export const RESTART_STABLE_MS = 3 * 60_000;
 const LOOP_GAP_MS = 10_000;
 /** The minimum number of restarts in close succession that counts as a crash loop. */
 const LOOP_RESTARTS_MIN = 3;
-/** The first backoff, in ms. It doubles until the container is stable. */
+/**
+ * The first delay before restarting a crashing or unhealthy container, in ms. It doubles until the container is stable.
+ */
 const BACKOFF_MIN_MS = 10_000;
-/** The longest backoff, in ms. */
+/** The longest delay before restarting a crashing or unhealthy container, in ms. */
 const BACKOFF_MAX_MS = 5 * 60_000;
 
 /** The pause that a crashing or unhealthy container gets before its next start or restart. */
@@ -49,7 +51,7 @@ interface Watched {
   total: number;
   /** Restarts since the container was last stable. */
   recent: number;
-  /** Restarts in close succession. */
+  /** The number of recent restarts that followed each other closely, as in a crash loop. */
   burst: number;
   /** Whether the last listing showed Podman restarting the container in a loop. */
   isLooping: boolean;
@@ -196,7 +198,7 @@ export class RestartCounts {
     return watched !== undefined && watched.observation.isDown && watched.notBeforeMs > this.#clock.monotonicMs();
   }
 
-  /** Restarts since the container was last stable. */
+  /** Returns how often the container has restarted since it was last stable. */
   recentOf(slot: SlotPlan): number {
     return this.#watchedOf(slot)?.recent ?? 0;
   }
