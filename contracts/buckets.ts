@@ -43,17 +43,17 @@ export const BUCKETS = {
   deviceHeartbeat: "device-heartbeat",
   upgradeIntent: "agent-upgrade-intent",
   upgradeStatus: "agent-upgrade-status",
-  /** The canaries and slots of each release; no device may read or write them. */
+  /** Rollout records, such as each release's canaries; no device may read or write them. */
   releaseRollout: "release-rollout",
   systemUpgradeIntent: "system-upgrade-intent",
   systemUpgradeStatus: "system-upgrade-status",
-  /** Frozen plans of runs; no device may read or write them. */
+  /** The fixed list of target devices of each task run; no device may read or write them. */
   taskPlan: "task-plan",
-  /** Records of ended runs; no device may read or write them. */
+  /** Records of task runs that have ended; no device may read or write them. */
   taskHistory: "task-history",
   /** Device groups from an external identity system; no device may read or write them. */
   deviceGroups: "device-groups",
-  /** Resources of the embedded store. */
+  /** The fleet's resources, unless they are stored in Kubernetes. */
   resources: "fleet-resources",
   /** Secrets and registry logins as administrators set them; no device may read or write them. */
   secrets: "fleet-secrets",
@@ -77,18 +77,18 @@ export interface BucketSpec {
   readonly storage: "file" | "memory";
   /** The server's size limit for one value: the largest document plus its headers. */
   readonly maxValueBytes: number;
-  /** Bytes that one device may need on average, header and index included; `max_bytes` is this times the fleet size. */
+  /** Bytes that each device adds to the bucket's size limit: its average need, header and index included. */
   readonly bytesPerDevice: number;
-  /** Bytes added regardless of the fleet size. */
+  /** Bytes added to the bucket's size limit, regardless of the fleet size. */
   readonly baseBytes: number;
   /** Age at which a value expires, in s; absent for never. */
   readonly maxAgeS?: number;
   /**
-   * Whether the fleet can run without this bucket. A server that an earlier release configured lets nobody use such a
-   * bucket.
+   * Whether the fleet can run without this bucket. If an earlier release configured the NATS server, no login has
+   * permission to use the bucket.
    */
   readonly optional?: boolean;
-  /** Whether read-only logins are kept out. */
+  /** Whether read-only logins are denied access to the bucket. */
   readonly confidential?: boolean;
 }
 
@@ -271,7 +271,8 @@ export function systemUpgradeKey(deviceId: string, runId: string): string {
 }
 
 /**
- * Key of a device's `MeteringOrder` in `system-upgrade-intent`. No run has such an id.
+ * Key of a device's `MeteringOrder` in `system-upgrade-intent`. It has `metered` in place of a task run's UID, so it
+ * cannot collide with a run's key.
  *
  * @param deviceId A validated device id
  */
@@ -308,10 +309,10 @@ export function runKey(runId: string): string {
 }
 
 /**
- * Key of a chunk in `task-plan`.
+ * Key in `task-plan` of one chunk of a task run's list of target devices.
  *
  * @param runId UID of the run
- * @param nonce Nonce of the planner
+ * @param nonce Identifies the planner that wrote the chunk
  * @param index Zero-based
  */
 export function planChunkKey(runId: string, nonce: string, index: number): string {

@@ -84,7 +84,7 @@ export function deliveryPrefix(deviceId: string): string {
 }
 
 /**
- * Subject on which a bucket announces a write to the device that the key belongs to. It lies below the device's
+ * Subject on which a device is notified of a write to one of its keys in a bucket. It lies below the device's
  * {@link deliveryPrefix}, so it needs no permission or import of its own.
  *
  * @param bucket The bucket
@@ -96,7 +96,8 @@ export function noticeSubject(bucket: BucketName, key: string): string {
 }
 
 /**
- * Subject on which a device takes requests for its logs. Like a notice, it needs no permission or import of its own.
+ * Subject on which a device takes requests for its logs. It lies below the device's {@link deliveryPrefix}, so it needs
+ * no permission or import of its own.
  *
  * @param deviceId A validated device id
  */
@@ -105,7 +106,8 @@ export function logsSubject(deviceId: string): string {
 }
 
 /**
- * Subject on which a device takes requests to restart containers. It needs no permission or import of its own either.
+ * Subject on which a device takes requests to restart containers. It lies below the device's {@link deliveryPrefix}, so
+ * it needs no permission or import of its own.
  *
  * @param deviceId A validated device id
  */
@@ -123,8 +125,8 @@ export function answerPrefix(deviceId: string): string {
 }
 
 /**
- * A subject that gets a reply only if the accounts let devices publish below {@link answerPrefix}. The accounts of
- * earlier releases do not.
+ * Subject with which a client tests whether devices can answer requests. It gets a reply only if the NATS accounts let
+ * devices publish below {@link answerPrefix}, which the accounts of earlier releases do not.
  */
 export const ANSWERS_PROBE_SUBJECT = "fleet.probe.answers";
 
@@ -155,12 +157,15 @@ interface BucketGrant {
   readonly write: boolean;
 }
 
-/** The grants of one device, or of all of them with `*` for the device. Every grant includes reading single keys. */
+/**
+ * Lists what a device may do in each bucket. Pass `*` as the device to cover all devices. Every grant includes reading
+ * single keys.
+ */
 function bucketGrants(device: string): BucketGrant[] {
   const own = deviceKey(device);
   return [
     { bucket: BUCKETS.desiredState, keys: desiredStateFilter(device), watch: true, write: false },
-    // Watched to clean up after deployments that were removed while the agent was offline.
+    // The agent watches its statuses to clean up after deployments that were removed while it was offline.
     { bucket: BUCKETS.deploymentStatus, keys: deploymentStatusFilter(device), watch: true, write: true },
     { bucket: BUCKETS.deviceInfo, keys: own, watch: false, write: true },
     { bucket: BUCKETS.deviceHeartbeat, keys: own, watch: false, write: true },
@@ -175,7 +180,7 @@ function bucketGrants(device: string): BucketGrant[] {
   ];
 }
 
-/** The subjects in the buckets' account to which one device may publish, or all of them with `*`. */
+/** Lists the subjects in the buckets' account to which a device may publish. Pass `*` to cover all devices. */
 function deviceServices(device: string): string[] {
   const subjects = [`${answerPrefix(device)}.*`];
   for (const { bucket, keys, watch, write } of bucketGrants(device)) {
@@ -220,7 +225,10 @@ export function devicePermissions(deviceId: string): SubjectPermissions {
 export interface DeviceAccount {
   /** Services that the buckets' account exports and the devices' account imports, under the same subject. */
   readonly services: readonly string[];
-  /** Streams shared in the same way: the deliveries of device consumers, and notices. */
+  /**
+   * Streams that the buckets' account exports and the devices' account imports: the deliveries of device consumers, and
+   * notices of writes.
+   */
   readonly streams: readonly string[];
   /** Subject mappings in the buckets' account. */
   readonly mappings: Readonly<Record<string, string>>;

@@ -51,7 +51,8 @@ function requireKey(key: string): MiddlewareHandler {
   const digest = (text: string) => createHash("sha256").update(text).digest();
   const matches = (given = "") => timingSafeEqual(digest(given), digest(key));
   return async (c, next) => {
-    // Cookies ignore ports, and one person may have several dashboards open.
+    // Put the port in the cookie's name. Cookies are shared between ports, and one person may have several dashboards
+    // open.
     const cookie = `fleet-key-${new URL(c.req.url).port}`;
     if (matches(c.req.query("key"))) {
       setCookie(c, cookie, key, { httpOnly: true, sameSite: "Strict" });

@@ -1,6 +1,8 @@
 /**
- * Checks of a container's members against one another, and of its dependencies against the other containers. They are
- * part of the decoder. Each comes with the CEL rules that restate as much of it as the API server's budget allows.
+ * Checks that a container's fields do not conflict, and that its dependencies on other containers can be met.
+ *
+ * The checks are part of the decoder. Each comes with CEL rules, which repeat as much of it for Kubernetes as the API
+ * server's cost limit allows.
  *
  * @module
  */
@@ -63,14 +65,16 @@ export function checkContainer(container: Container, path: string): void {
   const claims = claimsOf(container);
   const repeated = claims[firstRepeated(claims.map(({ place }) => place)) ?? -1];
   if (repeated !== undefined) throw refuse(repeated.member, repeated.problem);
-  // A device fills in its values and saves the result as a container, which it must be able to read again.
+  // A device merges `deviceEnv` into `env` and saves the result. To be readable again, the result must fit the limit of
+  // `env`.
   const variables = Object.keys({ ...container.env, ...container.deviceEnv }).length;
   if (variables > ENVIRONMENT_MAX) {
     throw refuse("deviceEnv", `makes ${variables} variables with env, at most ${ENVIRONMENT_MAX}`);
   }
   for (const [index, { env, name, target }] of (container.secrets ?? []).entries()) {
     const at = defaultSecretTarget(name);
-    // Earlier releases accepted a volume at that path, and their stored workloads must stay readable.
+    // Allow a volume at the secret's default path. Earlier releases accepted one, and their stored workloads must stay
+    // readable.
     const isTaken = claims.some(({ member, place }) => place === at && !member.startsWith("volumes"));
     if ((env ?? target) === undefined && isTaken) {
       throw refuse(`secrets[${index}]`, `is mounted at ${at}, the target of another mount`);

@@ -28,7 +28,7 @@ interface ContentPort {
   readonly containerPort: number;
   readonly hostPort: number;
   readonly protocol: "tcp" | "udp" | "sctp";
-  /** Empty for all addresses. */
+  /** The host address on which the port is published. Empty for all addresses. */
   readonly hostIp: string;
 }
 
@@ -42,7 +42,7 @@ export interface ContentHealthCheck {
 
 interface ContentSecret {
   readonly name: string;
-  /** The environment variable that receives it; empty for a file. */
+  /** The environment variable that receives the secret. Empty if the secret is mounted as a file. */
   readonly env: string;
   /** The file's path, if it is not `/run/secrets/NAME`. */
   readonly target?: string;

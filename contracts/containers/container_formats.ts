@@ -28,12 +28,12 @@ export const containerPath = text({
     value.split("/").some((part) => part === ".." || part === ".") ? "must not contain . or .. segments" : undefined,
 });
 
-/** The check of {@link containerPath}, for Kubernetes. */
+/** The CEL rule with which Kubernetes rejects `.` and `..` segments, as {@link containerPath} does. */
 export const NO_DOT_SEGMENTS = { rule: "!self.matches('/[.][.]?(/|$)')", message: "must not contain . or .. segments" };
 
 /**
- * The pattern of a path without `.` and `..` segments. It saves a CEL rule, whose cost the API server multiplies by the
- * limits of all enclosing lists.
+ * The pattern of a path without `.` and `..` segments. A pattern is used instead of a CEL rule, because the Kubernetes
+ * API server multiplies a rule's cost by the size limits of all enclosing lists.
  */
 const SEGMENTS = String.raw`(?:/\.*[^\u0000-\u001f\u007f:,/.][^\u0000-\u001f\u007f:,/]*)+`;
 
@@ -61,13 +61,13 @@ export const deviceTarget = text({
   pattern: new RegExp(`^${DEVICE_SEGMENTS}$`),
 });
 
-/** Index of the first duplicate. */
+/** The index of the first item that repeats an earlier one. Undefined if all items differ. */
 export function firstRepeated(items: readonly string[]): number | undefined {
   const index = items.findIndex((item, at) => items.indexOf(item) !== at);
   return index < 0 ? undefined : index;
 }
 
-/** Maximum number of paths that root may grant to containers. */
+/** Maximum number of hardware paths that root may allow containers to use. */
 export const ALLOWED_DEVICES_MAX = 32;
 /**
  * Decodes a hardware path that root has granted to containers. The grant covers everything below the path, and a final

@@ -31,7 +31,10 @@ import { described, keyedBy, withRules } from "../core/schema.ts";
 
 /** Maximum number of aliases per container. */
 const ALIASES_MAX = 16;
-/** Maximum number of containers that one container waits for. More would exceed the cost that CEL allows. */
+/**
+ * Maximum number of containers that one container waits for. With more, the CEL rules would exceed Kubernetes' cost
+ * limit.
+ */
 const DEPENDENCIES_MAX = 16;
 /** Maximum number of files per container, in `files` and again in `packedFiles`. Each is a mount. */
 export const FILES_MAX = 128;
@@ -53,10 +56,13 @@ export const OWNER_ID_MAX = 65_535;
 /** The address in `extraHosts` that stands for the device. */
 export const HOST_GATEWAY = "host-gateway";
 export const FILE_MODE_DEFAULT = "0644";
-/** Podman's default: readable by any user in the container. */
+/** The default file mode of a mounted secret, as in Podman: any user in the container can read it. */
 export const SECRET_MODE_DEFAULT = "0444";
 
-/** Linux's capabilities without `CAP_`. SYS_ADMIN is left out: with it a container is as good as privileged. */
+/**
+ * The Linux capabilities that a container may add, without the prefix `CAP_`. SYS_ADMIN is left out: with it a
+ * container is as good as privileged.
+ */
 export const ADDABLE_CAPABILITIES: readonly string[] = `AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF
   CHECKPOINT_RESTORE CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID IPC_LOCK IPC_OWNER KILL LEASE LINUX_IMMUTABLE
   MAC_ADMIN MAC_OVERRIDE MKNOD NET_ADMIN NET_BIND_SERVICE NET_BROADCAST NET_RAW PERFMON SETFCAP SETGID SETPCAP SETUID
@@ -112,7 +118,7 @@ const dependency = object({
   ),
 });
 
-/** The members that say who may use a mounted file. */
+/** Returns the decoders of a mounted file's `mode`, `uid` and `gid`. */
 export function fileAccess(defaultMode: string) {
   return {
     mode: described(`The permissions. Default '${defaultMode}'.`, optional(mode)),
@@ -223,8 +229,8 @@ const deviceValue = withRules(
 );
 
 export const CONTAINER_SETTINGS = {
-  // This is a field of its own, because another value of `networkMode` would break code that is typed against the
-  // library.
+  // `sharedNetwork` is a separate field and not a new value of `networkMode`, because a new value would break code that
+  // uses the library's types.
   sharedNetwork: described(
     "Whether it joins the deployment's own network, where containers find each other by name. Default false.",
     optional(flag),

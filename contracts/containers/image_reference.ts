@@ -34,7 +34,7 @@ export const image: Decoder<string> = withRules(withSchema({ pattern: IMAGE_REGE
   message: "must name a registry",
 }, { rule: "self.matches(':[^/]*$')", message: "must have a tag or a digest" });
 
-/** Names the invalid part, if it can be identified. */
+/** Says which part of an image reference is invalid, if that can be identified. */
 function wrongPart(value: string): string {
   const scheme = /^[a-z]+:\/\//i.exec(value)?.[0];
   if (scheme !== undefined) return `must begin with the registry, without ${scheme}`;

@@ -11,7 +11,10 @@ import { described } from "../core/schema.ts";
 import { containerName } from "./podman_workload.ts";
 
 export const LOGS_SCHEMA = 1;
-/** Schema of a request with `host`. An agent that does not know that field must refuse, and not send its own lines. */
+/**
+ * Schema version of a request for a host log (`host`). It makes an agent that does not know that field refuse the
+ * request, instead of answering with the agent's own log.
+ */
 export const HOST_LOGS_SCHEMA = 2;
 /** Maximum size of a request, in bytes. */
 export const LOG_REQUEST_MAX_BYTES = 1_024;
@@ -25,7 +28,7 @@ export const LOG_LINE_MAX_CHARS = 4_096;
 export const HOST_LOGS = ["agent", "updater", "system-upgrade", "kernel"] as const;
 export type HostLogName = (typeof HOST_LOGS)[number];
 export const hostLogName = oneOf(HOST_LOGS);
-/** Names an entry of the host's journal. A device only compares it with the names of other entries. */
+/** Decodes a cursor, which identifies an entry of the host's journal. A device only compares it with other cursors. */
 export const journalCursor = text({ what: "a cursor", maxChars: 256, pattern: /^[!-~]+$/ });
 /** Decodes the position of a line in a log. Only the device can interpret a position. */
 export const logPosition = text({ what: "a position", maxChars: 272, pattern: /^[!-~]+$/ });

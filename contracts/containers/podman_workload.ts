@@ -203,7 +203,7 @@ const containerLabels = withRules(ownLabels, {
 });
 
 /**
- * The fields of a container. A new field needs a new entry schema: see
+ * The fields of a container. A new field needs a new schema version of desired-state entries: see
  * docs/development/architecture.md#a-field-of-a-container.
  */
 const containerShape = object({

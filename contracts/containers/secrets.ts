@@ -1,9 +1,9 @@
 /**
- * What differs from device to device in a deployment: delivered secrets, registry logins, and labels.
+ * The parts of a deployment that differ from device to device: delivered secrets, registry logins, and labels.
  *
- * An entry names each secret and login by a version. The operator writes the value to the device's key in
- * `device-secrets` before the entry, and deletes it once none of the device's entries names it, or the device has left
- * the group that it belongs to.
+ * A device's desired-state entry refers to each secret and login by a version. The operator writes the value to the
+ * device's key in `device-secrets` before it writes the entry. It deletes the value once none of the device's entries
+ * refers to it, or the device has left the group that the value was set for.
  *
  * @module
  */
@@ -14,13 +14,16 @@ import { DEPLOYMENT_CONTAINERS_MAX, IMAGE_MAX_CHARS, SECRET_NAME_MAX_CHARS, SECR
 
 /** Schema version of the documents in `device-secrets` and `fleet-secrets`. */
 export const SECRET_SCHEMA = 1;
-/** The entry schema of `values`. Only agents that understand it get secrets and logins. */
+/**
+ * The schema version that a desired-state entry with `values` needs. Only agents that understand this version get
+ * secrets and logins.
+ */
 export const VALUES_ENTRY_SCHEMA = 4;
 /** Maximum size of a secret's value, in bytes: a private key with its chain fits several times. */
 export const SECRET_VALUE_MAX_BYTES = 32 * 1_024;
 /** Maximum length of a registry's password, in characters. Some registries take a whole key file as the password. */
 const PASSWORD_MAX_CHARS = 16 * 1_024;
-/** Length of a version and of a {@link valuesDigest}, in hexadecimal digits. */
+/** Length of a secret's version and of a {@link valuesDigest}, in hexadecimal digits. */
 export const SECRET_VERSION_CHARS = 16;
 
 /** Decodes the name of a secret. */
@@ -30,14 +33,14 @@ export const secretName: Decoder<string> = text({
   pattern: /^[A-Za-z0-9][A-Za-z0-9_.-]*$/,
 });
 
-/** Decodes a registry as images name it. */
+/** Decodes a registry's host and optional port, as written in an image reference. */
 export const registryHost: Decoder<string> = text({
   what: "a registry as images name it, such as registry.example or registry.example:5000",
   maxChars: IMAGE_MAX_CHARS,
   pattern: /^[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?(?::[0-9]{1,5})?$/,
 });
 
-/** The registry of an image, which always names one. */
+/** Returns the registry of an image reference. Every valid reference begins with one. */
 export function registryOf(image: string): string {
   return image.slice(0, image.indexOf("/"));
 }
@@ -52,12 +55,12 @@ export const secretVersion: Decoder<string> = text({
   pattern: /^[0-9a-f]+$/,
 });
 
-/** Decodes the `values` of an entry. */
+/** Decodes the `values` of a desired-state entry: the device's labels and the versions of its secrets. */
 export const deviceValues: Decoder<DeviceValues> = object({
   labels: optional(labels),
   secrets: optional(map(secretName, secretVersion, DEPLOYMENT_CONTAINERS_MAX * SECRETS_MAX)),
 });
-/** What a workload gets on one device. A change recreates the containers that use it. */
+/** The labels and secrets that a deployment gets on one device. Changing one recreates the containers that use it. */
 export type DeviceValues = {
   /** The device's labels that the workload names. One that the device lacks is absent. */
   readonly labels?: Record<string, string>;
@@ -65,7 +68,10 @@ export type DeviceValues = {
   readonly secrets?: Record<string, string>;
 };
 
-/** Decodes the `logins` of an entry: the version of each registry's login. A change restarts nothing. */
+/**
+ * Decodes the `logins` of a desired-state entry: the version of each registry's login. Changing a login restarts no
+ * container.
+ */
 export const registryLogins: Decoder<Record<string, string>> = map(
   registryHost,
   secretVersion,
@@ -73,8 +79,8 @@ export const registryLogins: Decoder<Record<string, string>> = map(
 );
 
 /**
- * A short digest of an entry's values, or undefined if it has none. The digest ties a status to its entry, whose
- * generation stays the same when only its values change.
+ * A short digest of the secrets and labels in a desired-state entry, or undefined if it has none. A status repeats the
+ * digest to say which entry it is about, because an entry keeps its generation when only these values change.
  */
 export function valuesDigest(values: DeviceValues | undefined): string | undefined {
   return values && canonicalDigest(values).slice(0, SECRET_VERSION_CHARS);

@@ -66,7 +66,7 @@ function writeString(text: string, trail: Trail): string {
 
 function writeList(items: readonly unknown[], trail: Trail): string {
   let text = "[";
-  // By index, not map: a hole is undefined and must be refused, not skipped.
+  // Loop by index, because `map` would skip a hole in the array. A hole is undefined, and must be refused.
   for (let index = 0; index < items.length; index++) {
     trail.push(index);
     text += (index === 0 ? "" : ",") + write(items[index], trail);

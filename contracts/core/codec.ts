@@ -244,7 +244,7 @@ export const OPTIONAL: unique symbol = Symbol("optional");
 
 /** The decoder of an optional member of an {@link object}. */
 export interface OptionalDecoder<T> extends Decoder<T> {
-  /** The mark. */
+  /** Marks the decoder as that of an optional member. */
   readonly [OPTIONAL]: true;
 }
 
@@ -282,7 +282,7 @@ export type Shape = Record<string, Decoder<unknown>>;
 export type OptionalKeys<S extends Shape> = {
   [K in keyof S]: S[K] extends OptionalDecoder<unknown> ? K : never;
 }[keyof S];
-/** The same type, shown as one list of members. */
+/** Flattens an intersection type, so that editors show it as one list of members. */
 export type Simplify<T> = { [K in keyof T]: T[K] };
 
 /** What {@link object} returns for a shape: required members, then those that may be absent. */
@@ -366,7 +366,8 @@ function isWellFormed(value: unknown): boolean {
  * for the parser to reject.
  */
 function nestingExceeds(source: string, maxDepth: number): boolean {
-  // Searching is many times faster than the loop, and few documents have that many brackets at all.
+  // Count the opening brackets first. That is many times faster than the loop below, and few documents have more than
+  // `maxDepth` of them.
   if (count(source, "{", maxDepth) + count(source, "[", maxDepth) <= maxDepth) return false;
   let depth = 0;
   let quoted = false;

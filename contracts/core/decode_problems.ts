@@ -75,7 +75,8 @@ export function knownProblems(decoder: Decoder<unknown>, value: unknown, path: s
   }
   const parts = partProblems(decoder, value, path);
   if (parts.length === 0) return whole;
-  // A list or a map may be too long, and have wrong items too.
+  // Keep the value's own problems as well as those of its parts: a list or a map can be too long and also have wrong
+  // items.
   const own = whole.filter(({ field }) => field === (path || "document"));
   return [...own, ...parts];
 }

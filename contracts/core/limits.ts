@@ -1,6 +1,8 @@
 /**
- * The limits of the wire: what decoders and buckets enforce, and the timings on which two programs must agree. A number
- * that only tunes one program stands beside its use. `tests/architecture/limits_test.ts` asserts how they relate.
+ * The limits that decoders and buckets enforce, and the timings on which two programs must agree.
+ *
+ * A number that only tunes one program is defined where it is used. `tests/architecture/limits_test.ts` asserts how the
+ * limits relate.
  *
  * @module
  */
@@ -17,8 +19,8 @@ const MIB = 1_024 * KIB;
 /** Timeout for connecting to the artifact's host, in ms. It does not include waiting for the response. */
 export const HTTPS_CONNECT_TIMEOUT_MS = 15 * SECOND_MS;
 /**
- * Timeout for an artifact's first bytes, retries included, in ms. A download that takes longer goes on until another
- * attempt replaces it.
+ * Timeout for an artifact's first bytes, retries included, in ms. Once bytes arrive, the download may take longer,
+ * unless another upgrade attempt replaces it.
  */
 export const HTTPS_REQUEST_TIMEOUT_MS = 5 * MINUTE_MS;
 /** Maximum size of an artifact, in bytes; an attempt can only lower it. */
@@ -27,15 +29,18 @@ export const ARTIFACT_MAX_BYTES = 100 * MIB;
 export const ARTIFACT_URL_MAX_CHARS = 2_048;
 /** Free bytes that must remain on the file system of the binaries after an install: room for logs and dpkg. */
 export const INSTALL_RESERVE_BYTES = 64 * MIB;
-/** Size of a block in a block index, in bytes. Part of the format; an agent's index then has 11 KiB. */
+/**
+ * Size of a block in a block index, which lets a device download only the changed blocks of a binary, in bytes. The
+ * size is part of the format, and gives an agent's index 11 KiB.
+ */
 export const DELTA_BLOCK_BYTES = 32 * KIB;
-/** Smallest saving that is worth an index or the search of another binary, in bytes. Script builds are below it. */
+/** Smallest binary for which downloading only the changed blocks is worthwhile, in bytes. Script builds are smaller. */
 export const DELTA_MIN_BYTES: number = MIB;
 /** Maximum size of an OCI manifest or index, in bytes; an agent's is about 1 KB. */
 export const OCI_MANIFEST_MAX_BYTES: number = MIB;
-/** Manifests that an index may list: one for each platform that a runtime knows of. */
+/** Maximum number of manifests in an OCI index: enough for every platform that a runtime knows of. */
 export const OCI_INDEX_MANIFESTS_MAX = 256;
-/** Layers that a manifest may list before it is refused unread; an agent has one. */
+/** Maximum number of layers in an OCI manifest. A manifest with more is refused unread; an agent's has one. */
 export const OCI_LAYERS_MAX = 1_024;
 /** Maximum length of a media type, in characters: two names of at most 127 and a slash (RFC 6838, 4.2). */
 export const OCI_MEDIA_TYPE_MAX_CHARS = 255;
@@ -44,16 +49,16 @@ export const OCI_REPOSITORY_MAX_CHARS = 255;
 /** Maximum length of a tag (OCI Distribution Specification 1.1, Pulling manifests), in characters. */
 export const OCI_TAG_MAX_CHARS = 128;
 /**
- * Maximum number of failures remembered per device. A failure is never retried while its release exists, so a device at
- * this limit gets nothing new until some of those releases are deleted.
+ * Maximum number of failed agent binaries and downloads that are remembered per device. None is retried while its
+ * release exists, so a device at this limit gets nothing new until some of those releases are deleted.
  */
 export const NOT_RETRIED_MAX = 64;
 
 // ---- Probe, stop, start ----
 
-/** Timeout for the whole candidate probe, in ms. */
+/** Timeout for the whole self-test (the probe) of a newly downloaded agent, in ms. */
 export const PROBE_TIMEOUT_MS = 4 * MINUTE_MS;
-/** Maximum probe output, in bytes; more is discarded and fails the probe. */
+/** Maximum output of a new agent's self-test, in bytes. More is discarded, and fails the test. */
 export const PROBE_OUTPUT_MAX_BYTES = 64 * KIB;
 /** Maximum number of checks per self-test report. */
 export const PROBE_CHECKS_MAX = 32;
@@ -83,15 +88,15 @@ export const SOCKET_HANDLERS_MAX = 32;
 
 // ---- Journal and status ----
 
-/** Maximum number of retained transitions per attempt. */
+/** Maximum number of phase changes that are kept per upgrade attempt. */
 export const TRANSITIONS_MAX = 16;
 /** Maximum length of a detail or an error, in characters. */
 export const DETAIL_MAX_CHARS = 1_024;
-/** Maximum size of a failed candidate's post-mortem, in bytes. */
+/** Maximum size of the diagnostics (the post-mortem) of a new agent that has failed, in bytes. */
 export const POST_MORTEM_MAX_BYTES = 8 * KIB;
-/** Maximum number of output lines kept per failed candidate. */
+/** Maximum number of output lines that are kept of a new agent that has failed. */
 export const POST_MORTEM_LINES_MAX = 20;
-/** Maximum length of one kept output line, in characters. */
+/** Maximum length of an output line in a failed agent's post-mortem, in characters. */
 export const POST_MORTEM_LINE_MAX_CHARS = 256;
 /** Maximum length of a `STATUS=` text, in characters. */
 export const STATUS_TEXT_MAX_CHARS = 512;
@@ -120,9 +125,12 @@ export const GROUPS_MAX = 64;
 export const RELEASE_ARTIFACTS_MAX = 16;
 /** Highest release priority; the lowest is its negative. */
 export const RELEASE_PRIORITY_MAX = 1_000_000;
-/** Failed release identities that a device remembers. */
+/** Maximum number of recently failed releases whose identities a device's status lists. */
 export const FAILED_IDENTITIES_MAX = 8;
-/** Maximum number of tied releases in a device's status, so that it does not grow with the number of releases. */
+/**
+ * Maximum number of releases that a device's status lists as tied for the highest priority. It keeps the status from
+ * growing with the number of releases.
+ */
 export const TIED_RELEASES_MAX = 8;
 /** Maximum number of conditions per resource. */
 export const CONDITIONS_MAX = 16;
@@ -144,7 +152,7 @@ export const DEVICE_DOCUMENT_MAX_BYTES = 16 * KIB;
 export const DEVICE_GROUPS_MAX_BYTES = 16 * KIB;
 /** Maximum size of one desired-state entry, in bytes. */
 export const DESIRED_STATE_MAX_BYTES = 256 * KIB;
-/** Maximum size of one embedded resource, in bytes. */
+/** Maximum size of one resource that is stored in NATS, in bytes. */
 export const RESOURCE_MAX_BYTES = 256 * KIB;
 /**
  * Bytes reserved for a bucket write's headers (expected revision, operation, message id), which count towards the
@@ -157,11 +165,11 @@ export const BUCKET_BASE_BYTES = 16 * MIB;
 export const BUCKET_LARGEST_TO_AVERAGE = 4;
 /** Bytes of the groups of a device on average, header and index included: a device is in a few groups. */
 export const DEVICE_GROUPS_AVERAGE_BYTES = 2 * KIB;
-/** Bytes of an embedded resource on average: most are a `Device`, whose status is small. */
+/** Average size of a resource that is stored in NATS, in bytes. Most are a `Device`, whose status is small. */
 export const RESOURCE_AVERAGE_BYTES = 8 * KIB;
 /** Maximum size of a self-test report, in bytes: room for every check with the longest reason. */
 export const SELF_TEST_REPORT_MAX_BYTES = 48 * KIB;
-/** Capabilities that a device reports. */
+/** Maximum number of capabilities that a device reports. */
 export const CAPABILITIES_MAX = 32;
 /** Maximum length of a capability, an OS name and other short texts of a device, in characters. */
 export const SHORT_TEXT_MAX_CHARS = 128;
@@ -174,8 +182,8 @@ export const MOUNTS_MAX = 16;
 /** Maximum length of a path, in characters: Linux's PATH_MAX minus the terminating NUL. */
 export const PATH_MAX_CHARS = 4_095;
 /**
- * Maximum length of a malformed document's problem, in characters, so that all of a device's problems fit in one
- * message.
+ * Maximum length of the text that says why a document is malformed, in characters. The texts for all of a device's
+ * documents must fit into one message.
  */
 export const DOCUMENT_PROBLEM_MAX_CHARS = 200;
 
@@ -208,7 +216,10 @@ export const HEARTBEAT_JITTER_MS = 3 * SECOND_MS;
 export const DESIRED_ENTRIES_MAX = 1_024;
 /** Silence after which a device is `Stale`, in ms: the allowed missed heartbeats, each with maximum jitter. */
 export const STALE_AFTER_MS = STALE_AFTER_HEARTBEATS * (HEARTBEAT_INTERVAL_MS + HEARTBEAT_JITTER_MS);
-/** Interval between an operator's heartbeats, in ms: a small part of the time after which its absence is urgent. */
+/**
+ * Interval between an operator's heartbeats, in ms. It is much shorter than the time after which a silent operator is
+ * reported as urgent.
+ */
 export const OPERATOR_HEARTBEAT_MS: number = MINUTE_MS;
 
 // ---- Deployments and containers ----
@@ -246,7 +257,10 @@ export const VOLUMES_MAX = 64;
 export const VOLUME_PATH_MAX_CHARS = 1_024;
 /** Maximum length of the user of a container, in characters: a name or number, and a group likewise. */
 export const CONTAINER_USER_MAX_CHARS = 65;
-/** Longest time that a container may take to stop, in s: a stop is one mutation, which a drain waits for. */
+/**
+ * Longest time that a container may take to stop, in s. An agent that is shutting down has to wait for a stop in
+ * progress.
+ */
 export const CONTAINER_STOP_MAX_S = 30;
 /** Default stop timeout of a container, in s, as in Podman. */
 export const CONTAINER_STOP_DEFAULT_S = 10;
@@ -281,20 +295,22 @@ export const DEPLOYMENT_STATUS_AVERAGE_BYTES = 8 * KIB;
 
 // ---- Rollouts and history ----
 
-/** Points of a progress curve: enough for a chart as wide as a phone, in 3 KiB. */
+/** Maximum number of points in a progress curve: enough for a chart as wide as a phone, in 3 KiB. */
 export const PROGRESS_POINTS_MAX = 48;
-/** Failure reasons per record, most frequent first. A bad night has three or four. */
+/** Maximum number of failure reasons in a history record. The most frequent are kept; a bad night has three or four. */
 export const HISTORY_REASONS_MAX = 16;
-/** How many devices that went offline or kept crashing a rollout's record names. */
+/** Maximum number of devices that a rollout's history record names as having gone offline or kept crashing. */
 export const HISTORY_DEAD_MAX = 50;
-/** Maximum length of a remembered error, in characters: the cause is at its start. */
+/**
+ * Maximum length of an error message in the history, in characters. Its start is kept, because that names the cause.
+ */
 export const HISTORY_ERROR_MAX_CHARS = 200;
 /**
  * Maximum number of earlier failures whose reasons a device's status keeps. Together they use under half of a device's
  * storage budget.
  */
 export const EARLIER_FAILURES_MAX = 8;
-/** Longest soak, in s: a day covers every daily job of a device. */
+/** Longest trial period (soak) of a rollout, in s: a day covers every daily job of a device. */
 export const SOAK_MAX_S = 86_400;
 /** Most canaries of one rollout: 1% of the largest fleet. Additional canaries upgrade with the other devices. */
 export const ROLLOUT_CANARIES_MAX = 1_000;
@@ -310,7 +326,8 @@ export const ROLLOUT_MAX_BYTES = 512_000;
 /** Bytes per device in the bucket of rollout records: enough for one release per device. */
 export const ROLLOUT_DEVICE_BYTES = 1_024;
 /**
- * Maximum number of updater versions that a release's status counts, so that the status does not grow with the fleet.
+ * Maximum number of different updater versions that a release's status lists, so that the status does not grow with the
+ * fleet.
  */
 export const UPDATER_VERSIONS_MAX = 16;
 
@@ -320,17 +337,20 @@ export const UPDATER_VERSIONS_MAX = 16;
 export const NATS_CONTROL_LINE_BYTES = 16 * KIB;
 /** Maximum length of an access token, in characters: it leaves room for the rest of the login's line. */
 export const ACCESS_TOKEN_MAX_CHARS = 15 * KIB;
-/** The `authorization.timeout` that a server needs, in ms: long enough for a queue, and below the connect timeout. */
+/**
+ * The `authorization.timeout` that a NATS server needs, in ms. It gives logins time to wait in a queue, and is shorter
+ * than the connect timeout.
+ */
 export const LOGIN_TIMEOUT_MS = 10 * SECOND_MS;
 /** Timeout for one NATS connection attempt, in ms. */
 export const NATS_CONNECT_TIMEOUT_MS = 15 * SECOND_MS;
-/** Window in which an agent that is not READY retries NATS, in ms. */
+/** How long a starting agent keeps trying to reach NATS, in ms. */
 export const NATS_RETRY_WINDOW_MS = 3 * MINUTE_MS;
-/** Oldest NATS server: auth callout needs it, and 2.9 loses updates after a purge. */
+/** Oldest supported version of the NATS server. The auth callout needs it, and 2.9 loses updates after a purge. */
 export const NATS_SERVER_VERSION_MIN = "2.10.0";
 /**
- * Maximum length of a bucket's key, in characters: far below the 4 KiB of a NATS control line with the longest API
- * subject before it.
+ * Maximum length of a bucket's key, in characters. Even after the longest API subject, a key stays far below the 4 KiB
+ * of a NATS control line.
  */
 export const BUCKET_KEY_MAX_CHARS = 1_024;
 
@@ -340,9 +360,11 @@ export const BUCKET_KEY_MAX_CHARS = 1_024;
 export const UPGRADE_ROOT_RESERVE_BYTES = 256 * MIB;
 /** Bytes that an upgrade must leave free on `/var`, in addition to the archives. */
 export const UPGRADE_VAR_RESERVE_BYTES = 128 * MIB;
-/** Shortest deadline of a run, in s: a device must get its intent, answer and send a heartbeat within it. */
+/** Shortest deadline of a task run, in s. Within it, a device must receive the task, answer and send a heartbeat. */
 export const TASK_DEADLINE_MIN_S: number = MINUTE_S;
-/** Longest deadline of a run, in s: a week; intents, plans and ledgers are kept for longer than it. */
+/**
+ * Longest deadline of a task run, in s: a week. A run's intents, plan and ledger entries are kept for longer than that.
+ */
 export const TASK_DEADLINE_MAX_S = 7 * DAY_S;
 /**
  * Maximum number of devices per chunk of a plan: with the longest ids it stays far below the 1 MiB of one NATS message.
@@ -350,15 +372,24 @@ export const TASK_DEADLINE_MAX_S = 7 * DAY_S;
 export const TASK_PLAN_CHUNK_DEVICES_MAX = 2_000;
 /** Maximum number of chunks per plan: enough for the largest fleet. */
 export const TASK_PLAN_CHUNKS_MAX = 50;
-/** Maximum number of documents listing left-out devices: enough for the largest fleet, plus one per reason. */
+/**
+ * Maximum number of documents that list the devices left out of a task run: enough for the largest fleet, plus one per
+ * reason.
+ */
 export const TASK_LEFT_OUT_DOCUMENTS_MAX = 64;
-/** Maximum size of a manifest or a chunk, in bytes: a chunk of the longest ids, with room for fields added later. */
+/**
+ * Maximum size of the manifest or of one chunk of a task run's plan, in bytes. It fits a chunk of the longest device
+ * ids, with room for fields added later.
+ */
 export const TASK_PLAN_MAX_BYTES = 192 * KIB;
-/** Bytes of plans that one device may need: dozens of kept runs over the whole fleet, at common lengths of ids. */
+/**
+ * Bytes budgeted per device for the plans of task runs: enough for dozens of runs over the whole fleet, with ids of
+ * common length.
+ */
 export const TASK_PLAN_DEVICE_BYTES: number = KIB;
 /** Maximum size of a system-upgrade attempt, in bytes: its members are few and short. */
 export const SYSTEM_ATTEMPT_MAX_BYTES = 4 * KIB;
-/** Bytes of attempts that one device may need: few runs are under way at once, and their intents are small. */
+/** Bytes budgeted per device for system-upgrade attempts. They are small, and few runs are under way at once. */
 export const SYSTEM_ATTEMPT_DEVICE_BYTES = 2 * KIB;
 /** Maximum size of a system-upgrade status, in bytes: every member at its limit, with room for fields added later. */
 export const SYSTEM_STATUS_MAX_BYTES = 48 * KIB;
@@ -368,7 +399,7 @@ export const SYSTEM_STATUS_MAX_BYTES = 48 * KIB;
  * a full bucket, devices would upgrade but could not report it.
  */
 export const SYSTEM_STATUS_DEVICE_BYTES = 72 * KIB;
-/** Maximum number of packages of each kind named in a summary; all are counted. */
+/** Maximum number of package names in each list of a system upgrade's summary. The counts include all packages. */
 export const PACKAGES_NAMED_MAX = 24;
 /** Maximum length of a package's name with its architecture, in characters: Debian's longest has about 80. */
 export const PACKAGE_NAME_MAX_CHARS = 96;
@@ -381,18 +412,19 @@ export const TASK_HISTORY_MAX_BYTES = 128 * KIB;
 /** History bytes budgeted per device: records are per run, and larger fleets have more runs. */
 export const TASK_HISTORY_DEVICE_BYTES: number = KIB;
 /**
- * Age at which an intent expires, in s: longer than the longest deadline, so that no running attempt loses its intent.
+ * Age at which a task's intent (the order to a device) expires, in s. It exceeds the longest deadline, so that no
+ * running attempt loses its intent.
  */
 export const SYSTEM_INTENT_MAX_AGE_S = 9 * DAY_S;
-/** Age at which a status expires, in s: a month in which people look for what happened. */
+/** Age at which a system upgrade's status expires, in s. People have a month to look up what happened. */
 export const SYSTEM_STATUS_MAX_AGE_S = 30 * DAY_S;
-/** Age at which a plan expires, in s: as long as the statuses of its devices. */
+/** Age at which a task run's plan expires, in s. It is kept as long as the statuses of the run's devices. */
 export const TASK_PLAN_MAX_AGE_S = 30 * DAY_S;
 /** Age at which the record of an ended run expires, in s: a year. */
 export const TASK_HISTORY_MAX_AGE_S = 365 * DAY_S;
 /**
- * How long to wait for something that may merely be late, in ms: the run of an unknown intent, a plan, or the
- * capabilities of a device whose agent has just started.
+ * How long the operator waits for something that may merely be late, in ms. That can be the task run that an intent
+ * refers to, a run's plan, or the capabilities of a device whose agent has just started.
  */
 export const ORPHAN_SETTLE_MS = 30_000;
 /** Maximum length of a cron expression, in characters: enough to list every hour, month and weekday. */

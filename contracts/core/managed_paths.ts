@@ -1,6 +1,6 @@
 /**
- * The managed paths. All of them are derived from the root and from validated versions; none is ever taken from a
- * request.
+ * The paths of the fleet's files on a device. All are derived from the root directory and from validated versions; none
+ * is ever taken from a request.
  *
  * @module
  */
@@ -15,21 +15,21 @@ export interface ManagedPaths {
   readonly agentLink: string;
   /** State of the updater, root only. */
   readonly stateDirectory: string;
-  /** The journal. */
+  /** The updater's journal, in which it records each step of an agent upgrade. */
   readonly journal: string;
-  /** Preallocated journal slots. */
+  /** Files that reserve disk space for the journal. */
   readonly reserveDirectory: string;
   /** The ledger of system upgrades. */
   readonly ledger: string;
-  /** Preallocated slots of the ledger. */
+  /** Files that reserve disk space for the ledger of system upgrades. */
   readonly ledgerReserveDirectory: string;
   /** Where the package upgrade units record their start and result for the updater. */
   readonly systemUpgradeDirectory: string;
-  /** Ensures that only one updater runs. */
+  /** The lock file that ensures that only one updater runs. */
   readonly updaterLock: string;
-  /** The process adapter's record of the agent process. */
+  /** The updater's record of the agent's process, if the updater supervises the agent without systemd. */
   readonly processRecord: string;
-  /** Last output of the agent under the process adapter. */
+  /** The agent's last output, if the updater supervises the agent without systemd. */
   readonly agentOutput: string;
   /** Directory of the sockets. */
   readonly runDirectory: string;
@@ -37,7 +37,7 @@ export interface ManagedPaths {
   readonly updaterSocket: string;
   /** The socket on which root requests repairs. */
   readonly repairSocket: string;
-  /** Where the process adapter receives the agent's notifications. */
+  /** The socket that receives the agent's notifications, if the updater supervises the agent without systemd. */
   readonly notifySocket: string;
   /** Configuration of the agent. */
   readonly agentConfig: string;
@@ -45,9 +45,9 @@ export interface ManagedPaths {
   readonly updaterConfig: string;
   /** State of the agent. */
   readonly agentStateDirectory: string;
-  /** Ensures that only one agent runs. */
+  /** The lock file that ensures that only one agent runs. */
   readonly agentLock: string;
-  /** The previous agent's drain report, read by the next one. */
+  /** The previous agent's report on its shutdown, which the next agent reads. */
   readonly lastDrain: string;
   /** Container state that must survive an agent restart. */
   readonly keptWorkloads: string;

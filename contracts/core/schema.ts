@@ -1,6 +1,7 @@
 /**
- * What a decoder says about itself, as the OpenAPI schema that Kubernetes uses. The CRDs, the JSON Schemas and
- * `fleetctl explain` are made from it. It never affects decoding.
+ * Describes what a decoder accepts, as the OpenAPI schema that Kubernetes uses.
+ *
+ * The CRDs, the JSON Schemas and `fleetctl explain` are made from this schema. It never affects decoding.
  *
  * @module
  */
@@ -40,9 +41,9 @@ export interface Schema {
   readonly maxItems?: number;
   readonly properties?: Readonly<Record<string, Schema>>;
   readonly required?: readonly string[];
-  /** A map's keys. */
+  /** The schema of a map's keys. */
   readonly propertyNames?: Schema;
-  /** A map's values. */
+  /** The schema of a map's values. */
   readonly additionalProperties?: Schema;
   readonly maxProperties?: number;
   readonly "x-kubernetes-validations"?: readonly Rule[];
@@ -61,7 +62,10 @@ export function schemaOf(decoder: AnyDecoder): Schema {
   return SCHEMA in decoder ? decoder[SCHEMA] as Schema : {};
 }
 
-/** Adds keywords to a copy of a decoder, since many fields share one decoder. */
+/**
+ * Returns a copy of a decoder with more keywords in its schema. The original is left alone, since many fields share one
+ * decoder.
+ */
 export function withSchema<D extends AnyDecoder>(keywords: Schema, decoder: D): D {
   return Object.assign(decoder.bind(undefined), decoder, { [SCHEMA]: { ...schemaOf(decoder), ...keywords } });
 }
@@ -82,7 +86,7 @@ export function withRules<D extends AnyDecoder>(decoder: D, ...rules: Rule[]): D
   return withSchema({ "x-kubernetes-validations": [...earlier, ...rules] }, decoder);
 }
 
-/** The keywords for a list whose items must differ in `key`. */
+/** Returns the schema keywords for a list in which no two items may have the same value in the field `key`. */
 export function keyedBy(key: string): Schema {
   return { "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": [key] };
 }

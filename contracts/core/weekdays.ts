@@ -1,6 +1,6 @@
 /**
- * The days of the week. People may write `Sat` or `Saturday` anywhere, but each field decodes to one of the two forms,
- * which is the only one that earlier agents and operators can read there.
+ * The days of the week. People may write `Sat` or `Saturday` in any field. Each field decodes to either the short or
+ * the long name, whichever earlier agents and operators can read in that field.
  *
  * @module
  */
@@ -26,7 +26,7 @@ const anyForm = withSchema(
     ),
 );
 
-/** Decodes a day in either form to its name among `names`. */
+/** Decodes a day's short or long name, and returns that day as it is spelled in `names`. */
 export function weekdayAs<Name extends string>(names: readonly Name[]): Decoder<Name> {
   return refined(anyForm, (day) => names.find((name) => name.startsWith(day.slice(0, 3))) as Name);
 }

@@ -9,7 +9,7 @@ import { timeZoneName } from "../devices/inventory.ts";
 import { described, withRules } from "../core/schema.ts";
 import { SHORT_WEEKDAYS, weekdayAs } from "../core/weekdays.ts";
 
-/** How many time zones a status lists, and how many devices it names for each problem. */
+/** How many time zones `status.window` lists, and how many devices it names for each problem. */
 export const WINDOW_LISTED_MAX = 5;
 
 const TIME = "a time of day such as 02:30";

@@ -1,7 +1,8 @@
 /**
- * What operators keep about the rollouts of deployments, in `release-rollout`.
+ * The documents in which operators keep the state of deployments' rollouts, in the bucket `release-rollout`.
  *
- * No release's name starts with `_`, so an operator that stages only releases leaves these keys alone.
+ * Their keys start with `_`, which no release's name does. So an operator that rolls out only releases leaves them
+ * alone.
  *
  * @module
  */
@@ -42,7 +43,10 @@ const valueRound = object({
 /** A rollout of changed secrets or labels. */
 export type ValueRound = NonNullable<RolloutRecord["round"]>;
 
-/** The stable versions of groups' secrets, according to the rollout record of a deployment's values. */
+/**
+ * Returns the versions of group secrets that have passed their rollout, according to the rollout record of a
+ * deployment's secrets and labels.
+ */
 export function stableSecrets(record?: Pick<RolloutRecord, "phase" | "round">): string[] {
   return (isStable(record) ? record?.round?.versions : record?.round?.earlier) ?? [];
 }
@@ -58,7 +62,10 @@ export const goodWorkloads: Decoder<GoodWorkloads> = object({
 });
 export type GoodWorkloads = {
   readonly schema: number;
-  /** The entries that devices got, without their values, newest first. No two have the same workload. */
+  /**
+   * The desired-state entries that devices got, without secrets and labels, newest first. No two have the same
+   * workload.
+   */
   readonly entries: DesiredDeployment[];
   /** The latest rollout of changed secrets or labels, if there has been one. */
   readonly round?: Omit<ValueRound, "revision"> & {
@@ -69,7 +76,7 @@ export type GoodWorkloads = {
   };
 };
 
-/** How many earlier workloads of its device an entry remembers. */
+/** Maximum number of workloads that a desired-state entry lists as having run well on its device before. */
 export const RAN_WELL_MAX = 4;
 
 const suspect = oneOf(["version", "values", "device"]);
@@ -84,12 +91,12 @@ const devicePast = object({
   priorChangedAtMs: optional(integer(0)),
 });
 
-/** Decodes an entry with the members that only operators read. */
+/** Decodes a desired-state entry, including the device's history, which only operators read. */
 export const stagedEntry: Decoder<StagedEntry> = (value, path) => ({
   ...desiredDeployment(value, path),
   ...devicePast(value, path),
 });
-/** An entry, with its device's history. */
+/** A desired-state entry, together with its device's history. */
 export type StagedEntry = DesiredDeployment & {
   /**
    * The stable workloads that the device ran before, newest first: each workload's version, and the digest of its
@@ -105,14 +112,14 @@ export type StagedEntry = DesiredDeployment & {
   readonly round?: number;
   /**
    * What a failure on the device is blamed on. The default is `values` if the entry belongs to the latest rollouts of
-   * values, and otherwise `version`.
+   * secrets and labels, and otherwise `version`.
    */
   readonly suspect?: Suspect;
-  /** Whether the device was unhealthy when it got this content. */
+  /** Whether the device was unhealthy when it got this entry's workload, secrets and labels. */
   readonly wasUnhealthy?: boolean;
   /**
-   * When the device applied this content, if that was before this entry was written: the entry was rebuilt, or a retry
-   * changed nothing.
+   * When the device applied what this entry contains. Set only if it did so before the entry was written, because the
+   * entry was rebuilt or a retry changed nothing.
    */
   readonly changedAtMs?: number;
   /** The `suspect` and `changedAtMs` of the device's previous entry. Only earlier operators use these two fields. */
@@ -120,10 +127,13 @@ export type StagedEntry = DesiredDeployment & {
   readonly priorChangedAtMs?: number;
 };
 
-/** What a failure on a device is blamed on: its latest change, unless it was failing before that. */
+/**
+ * What a failure on a device is blamed on: the workload (`version`) or its secrets and labels (`values`), whichever
+ * changed last, or the `device` itself if it was failing before that change.
+ */
 export type Suspect = "version" | "values" | "device";
 
-/** Long enough to tell the workloads of one deployment apart. */
+/** The length of a workload's version, in digits: enough to tell the workloads of one deployment apart. */
 const WORKLOAD_VERSION_CHARS = 12;
 const VERSIONS = new WeakMap<PodmanV0, string>();
 
@@ -141,7 +151,9 @@ export function workloadIdentity(
   return canonicalDigest({ version: workloadVersion(podmanV0), revision });
 }
 
-/** A decoded entry with the facts derived from it. All entries with the same bytes can share one. */
+/**
+ * A decoded desired-state entry with the facts derived from it. Entries with the same bytes can share one such object.
+ */
 export interface EntryContent
   extends Pick<StagedEntry, "changedAtMs" | "retried" | "round" | "suspect" | "wasUnhealthy"> {
   readonly stored: StagedEntry;
@@ -151,11 +163,11 @@ export interface EntryContent
   readonly version: string;
   readonly identity: string;
   readonly ranWell: readonly string[];
-  /** The digest of its values, if it has any. */
+  /** The digest of the entry's secrets and labels, if it has any. */
   readonly values?: string;
 }
 
 export interface DeviceEntry extends EntryContent {
-  /** When the broker received it. */
+  /** When the NATS server received the entry. */
   readonly receivedAtMs: number;
 }

@@ -1,7 +1,8 @@
 /**
- * Whether a device can run a workload. The agent, rollouts and previews all ask here, so they cannot disagree.
+ * Decides whether a device can run a workload. The agent, rollouts and previews all use this module, so they cannot
+ * disagree.
  *
- * The agent cannot look into `/dev`, so a preview knows what is granted, but not what is plugged in.
+ * The agent cannot look into `/dev`. So a preview knows which hardware containers may use, but not what is plugged in.
  *
  * @module
  */
@@ -26,7 +27,7 @@ export const FEATURE_MEMORY_LIMIT = "limits.memoryMiB";
 /** Named in `missingFeatures` if Podman cannot keep a deployment's network apart from the others. */
 export const FEATURE_SHARED_NETWORK = "sharedNetwork";
 
-/** The error of the reason `PodmanDisabled`. */
+/** The error message that goes with the reason `PodmanDisabled`. */
 export const CONTAINERS_OFF = "containers are off on the device; it needs install.sh --podman";
 
 const FEATURES: readonly { name: string; needs: string; isUsedBy: (container: WorkloadContainer) => boolean }[] = [

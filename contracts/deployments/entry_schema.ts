@@ -17,7 +17,7 @@ export const DESIRED_ENTRY_SCHEMA = 1;
 /** Newest entry schema that this program understands. It is raised for members that an agent must not ignore. */
 export const DESIRED_ENTRY_SCHEMA_NEWEST = 5;
 
-/** A schema that a field needs only for some of its values. */
+/** A schema version that a field needs only if its value meets a condition. */
 interface Need<T> {
   readonly schema: number;
   /** The condition in words, for `tests/golden/entry_fields.txt`. */
@@ -28,8 +28,8 @@ interface Need<T> {
 type Scalar = string | number | boolean;
 
 /**
- * What the table says about a field of type `T`. A plain value has the schema that it always needs, or a list of
- * {@link Need}s. An object, or a list of objects, has a table of its own fields. A map of objects has that table under `*`.
+ * The schema versions that a field of type `T` needs. A plain value has one fixed version, or a list of {@link Need}s.
+ * An object, or a list of objects, has a table of its own fields. A map of objects has that table under `*`.
  */
 type FieldSchema<T> = [T] extends [Scalar | Scalar[]] ? number | readonly Need<T>[]
   : [T] extends [(infer Item)[]] ? FieldSchemas<Item>

@@ -78,8 +78,9 @@ export type FleetDeploymentSpec = {
 };
 
 /**
- * A `startBy` that has always passed. The operator writes it when it cannot tell whether the device's containers serve:
- * the device may install the entry, but replaces containers for it only if they fail.
+ * A `startBy` deadline that is always in the past. The operator writes it when it cannot tell whether the device's
+ * containers work. The device may then install the deployment, but replaces existing containers only if they are
+ * failing.
  */
 export const EXPIRED_START_BY = "1970-01-01T00:00:00.000Z";
 
@@ -170,17 +171,20 @@ export type FleetDeploymentStatus = {
 /** A stored deployment. */
 export type FleetDeployment = StoredResource<"FleetDeployment", FleetDeploymentSpec, FleetDeploymentStatus>;
 
-/** Last token of the key that holds a device's generation. */
+/** Last token of the key of a device's {@link DesiredGeneration}. */
 export const GENERATION_TOKEN = "_generation";
 
-/** Decodes a device's generation: the operator writes it after the entries that it counts. */
+/**
+ * Decodes the document that says how many desired-state entries a device has. The operator writes it after those
+ * entries.
+ */
 export const desiredGeneration: Decoder<DesiredGeneration> = object({
   schema: integer(1),
   generation: integer(1),
   entries: integer(0),
   updatedAt: instant,
 });
-/** A device's generation. */
+/** Says how many desired-state entries a device has, so that the device can tell whether it has read them all. */
 export type DesiredGeneration = {
   readonly schema: number;
   /**
@@ -223,7 +227,7 @@ export type DesiredEntry = {
   readonly generation: number;
   /** The digest of the workload, which the device repeats in its status. Earlier operators did not write it. */
   readonly version?: string;
-  /** Raised to let a device try again what it has rolled back. Default 1. */
+  /** Raised to make a device retry a workload that it rolled back. Default 1. */
   readonly revision?: number;
   /**
    * Whether the device rolls back a workload that keeps crashing soon after a change. Default: yes, unless it writes to
@@ -234,13 +238,13 @@ export type DesiredEntry = {
   readonly startBy?: string;
   /** The workload that waits for the change window. */
   readonly next?: {
-    /** That workload's digest. */
+    /** The waiting workload's digest. */
     readonly version: string;
     /** The images to download meanwhile. */
     readonly images: {
-      /** As in the workload. */
+      /** The image's reference. */
       readonly image: string;
-      /** As in the workload. */
+      /** When to pull the image. */
       readonly pullPolicy?: "missing" | "always" | "never";
     }[];
   };
@@ -267,7 +271,7 @@ export type DesiredDeployment = {
   readonly generation: number;
   /** The digest of the workload, which the device repeats in its status. Earlier operators did not write it. */
   readonly version?: string;
-  /** Raised to let a device try again what it has rolled back. Default 1. */
+  /** Raised to make a device retry a workload that it rolled back. Default 1. */
   readonly revision?: number;
   /**
    * Whether the device rolls back a workload that keeps crashing soon after a change. Default: yes, unless it writes to
@@ -278,13 +282,13 @@ export type DesiredDeployment = {
   readonly startBy?: string;
   /** The workload that waits for the change window. */
   readonly next?: {
-    /** That workload's digest. */
+    /** The waiting workload's digest. */
     readonly version: string;
     /** The images to download meanwhile. */
     readonly images: {
-      /** As in the workload. */
+      /** The image's reference. */
       readonly image: string;
-      /** As in the workload. */
+      /** When to pull the image. */
       readonly pullPolicy?: "missing" | "always" | "never";
     }[];
   };
@@ -423,15 +427,15 @@ export type DeploymentStatus = {
   readonly name?: string;
   /** Generation of the desired-state entry that this status is about; absent where the entry cannot be read. */
   readonly generation?: number;
-  /** That entry's `version`. Unlike a generation, it means the same after a restore. */
+  /** The desired-state entry's `version`. Unlike `generation`, it stays valid after a restore. */
   readonly version?: string;
-  /** That entry's `revision`. */
+  /** The desired-state entry's `revision`. */
   readonly revision?: number;
-  /** The first 16 digits of the digest of that entry's `values`, if it has any. */
+  /** The first 16 digits of the digest of the entry's `values`, if any. */
   readonly values?: string;
   /** The current phase. */
   readonly phase: DeploymentPhase;
-  /** Why, for every phase but `ready`. */
+  /** Why the deployment is not `ready`. */
   readonly reason?: string;
   /** Latest error, with the container's name. */
   readonly error?: string;
@@ -448,18 +452,18 @@ export type DeploymentStatus = {
    * the one that a rollback has `restored`, or `none` if that one does not start either. Absent from older agents.
    */
   readonly serving?: "desired" | "previous" | "restored" | "none";
-  /** The entry's `startBy`, if the device was too late for it and has kept its containers. */
+  /** The entry's `startBy`, if the device missed that deadline and kept its containers. */
   readonly missed?: string;
-  /** How far the device is with the images in the entry's `next`. */
+  /** The progress of downloading the images in the entry's `next`. */
   readonly download?: {
-    /** Copied from `next`. */
+    /** The entry's `next.version`. */
     readonly version: string;
-    /** It stays `failed` during the retries. */
+    /** The state, which stays `failed` during retries. */
     readonly state: "pulling" | "done" | "failed";
     /** Why the download has failed. */
     readonly error?: string;
   };
-  /** The registry, such as `docker.io`, that keeps an image from arriving because it limits pulls. */
+  /** The registry, such as `docker.io`, whose pull limit is delaying an image. */
   readonly limitedBy?: string;
   /** The containers, in the order of the deployment. */
   readonly containers: {
@@ -473,26 +477,29 @@ export type DeploymentStatus = {
     readonly restarts?: number;
     /** Set while its image is pulled. */
     readonly pull?: {
-      /** How much has arrived of the layers that the device lacked. */
+      /** Bytes received of the layers that the device lacked. */
       readonly receivedBytes: number;
-      /** The size of those layers. Absent if Podman downloads them, which cannot resume. */
+      /** The size of the missing layers. Absent if Podman, which cannot resume, downloads them. */
       readonly totalBytes?: number;
     };
     /**
-     * The image of the container that the device has, as the workload names it; while it has none, the one that it is to
-     * get. Older agents report none of the members from here on, and a status that would be too large omits them.
+     * The existing container's image, as the workload names it, or else the image to install. Older agents omit this
+     * and the container's later fields, as does a status that would be too large.
      */
     readonly image?: string;
-    /** The digest of that image's manifest, such as `sha256:` and 64 digits, if Podman knows it. */
+    /** The image's manifest digest, such as `sha256:` and 64 digits, if Podman knows it. */
     readonly digest?: string;
-    /** The first 12 digits of Podman's ID of that image. Unlike the digest, it does not depend on how the image arrived. */
+    /** The first 12 digits of Podman's image ID. Unlike the digest, it does not depend on how the image arrived. */
     readonly imageId?: string;
-    /** The image that a pending or failed change brings, if it is another one. */
+    /** The new image of a pending or failed change, if it differs. */
     readonly nextImage?: string;
     /** When it last started, by the device's clock. Absent unless it is running. */
     readonly startedAt?: string;
   }[];
-  /** The boot in which the agent wrote it, so that a task can tell a status from before its reboot. Absent from older agents. */
+  /**
+   * The boot in which the agent wrote the status, so that a task can recognize one from before its reboot. Absent from
+   * older agents.
+   */
   readonly bootId?: string;
   /** When the deployment entered this phase. */
   readonly since: string;

@@ -1,5 +1,6 @@
 /**
- * What a deployment's status remembers so that an edit cannot take it off its devices by mistake.
+ * The fields of a deployment's status that keep a mistaken edit from removing the deployment from devices. They record
+ * the groups and labels last applied, and how many devices still keep the deployment.
  *
  * @module
  */
@@ -14,7 +15,7 @@ export const appliedPlacement: Decoder<AppliedPlacement> = object({
   matchLabels: described("As in the spec's targetSelector.", optional(labels)),
   generation: described("The last generation that had these groups and labels.", integer(1)),
 });
-/** The groups and labels by which devices were last added and removed. */
+/** The groups and labels that were last used to decide which devices get a deployment and which lose it. */
 export type AppliedPlacement = {
   readonly allowedGroups: string[];
   readonly matchLabels?: Record<string, string>;

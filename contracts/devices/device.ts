@@ -47,7 +47,7 @@ import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
 import { described } from "../core/schema.ts";
 import { serverTrust } from "./server_move.ts";
 
-/** Decodes the reason of a hold or a retirement. */
+/** Decodes the reason that a person gives for putting a device on hold or retiring it. */
 export const reasonText: Decoder<string> = text({
   what: "one line of text",
   maxChars: SHORT_TEXT_MAX_CHARS,
@@ -153,16 +153,16 @@ export type DeviceInfo = {
   };
   /** What the device says about its machine; absent for older agents. */
   readonly inventory?: Inventory;
-  /** Absent while the updater cannot be reached. */
+  /** The device's updater. Absent while unreachable. */
   readonly updater?: {
     /** The updater's version. */
     readonly version: string;
     /** The supported URL schemes (`https`, `oci`) and operations (`AptFullUpgradeV1`, `RebootV1`). */
     readonly capabilities: string[];
-    /** Why the installed updater package has not taken over. */
+    /** Why the installed updater package is not running yet. */
     readonly packageProblem?: string;
   };
-  /** Its support for deployments. Absent for older agents. */
+  /** The agent's support for deployments. Absent for older agents. */
   readonly workloads?: WorkloadSupport;
   /** SHA-256 of the agent's binary; absent until the agent has read it, after READY. */
   readonly binarySha256?: string;
@@ -172,11 +172,11 @@ export type DeviceInfo = {
   readonly hostLogs?: boolean;
   /** Whether the agent takes requests to restart containers; absent for older agents, which do not. */
   readonly restart?: boolean;
-  /** Whether such a request can also have the containers created again; absent for older agents. */
+  /** Whether a restart request can also recreate the containers; absent for older agents. */
   readonly recreate?: boolean;
   /** The updater's hold, while it is in force. */
   readonly hold?: DeviceHold;
-  /** Generation of the server addresses that it has adopted, or 0 for none. Absent for agents that cannot move. */
+  /** Generation of the last server migration adopted, or 0 for none. Absent if the agent cannot migrate. */
   readonly serverMove?: number;
   /** The CAs that it trusts for NATS besides its system's. Absent until it has adopted a server migration. */
   readonly serverTrust?: {
@@ -189,7 +189,7 @@ export type DeviceInfo = {
   readonly metered?: boolean;
   /** The agent's current startup step; `ready` after READY. */
   readonly step: ReadinessStep;
-  /** What is blocking that step, if anything. */
+  /** What is blocking the startup step, if anything. */
   readonly blocked?: string;
   /** The kernel's id of the current boot. */
   readonly bootId: string;
@@ -199,9 +199,9 @@ export type DeviceInfo = {
   readonly updatedAt: string;
 };
 
-/** Decodes a deferred intent: which, why, since when. */
+/** Decodes which upgrade or task a device is putting off, why, and since when. */
 export const deferredIntent: Decoder<DeferredIntent> = object({ attemptId: uuid, reason, since: instant });
-/** A deferred intent. */
+/** An upgrade or task that a device has been told to start, but is putting off. */
 export type DeferredIntent = {
   /** The id of the attempt or task. */
   readonly attemptId: string;
@@ -249,7 +249,7 @@ export type Heartbeat = {
   readonly agentVersion: string;
   /** The kernel's id of the current boot. */
   readonly bootId: string;
-  /** Starts at 1 with each agent process. */
+  /** Counts the agent process's heartbeats from 1. */
   readonly sequence: number;
   /** The device's time, only for diagnosis. */
   readonly at: string;
@@ -273,7 +273,7 @@ export type Heartbeat = {
     readonly rssBytes?: number;
     /** Whether the agent's password or token goes to NATS over the network without encryption. */
     readonly loginInClear?: boolean;
-    /** The share in use of the fullest of the disks of `/usr`, `/var` and Podman, in percent, as `df` or `df -i` counts it. */
+    /** The usage of the fullest disk of `/usr`, `/var` and Podman, in percent, as `df` or `df -i` counts it. */
     readonly diskPct?: number;
     /** What takes the space of a disk that is over 90% full. Only an occasional heartbeat has it. */
     readonly diskUse?: DiskUse;
@@ -288,7 +288,7 @@ export type Heartbeat = {
     /** Takes the place of `tempC` while the machine stays too hot. */
     readonly hotC?: number;
   };
-  /** The upgrade that the device cannot start yet. If both kinds wait, the agent upgrade. */
+  /** The upgrade that the device cannot start yet. An agent upgrade takes precedence. */
   readonly deferred?: DeferredIntent;
   /** What is blocking the agent, if anything. */
   readonly blocked?: string;
@@ -296,9 +296,9 @@ export type Heartbeat = {
   readonly blockedBy?: readonly string[];
 };
 
-/** Decodes a metering order. */
+/** Decodes the document that tells an agent whether its link is metered. */
 export const meteringOrder: Decoder<MeteringOrder> = object({ schema: integer(1), metered: flag });
-/** Tells an agent whether its link is metered. It is stored only until the device info says the same. */
+/** Tells an agent whether its link is metered. The order is stored only until the agent's device info confirms it. */
 export type MeteringOrder = {
   readonly schema: number;
   /** Whether the agent must treat its link as metered. */

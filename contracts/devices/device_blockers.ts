@@ -1,6 +1,6 @@
 /**
- * What can block an agent or make it put off an upgrade. The lists bind writers only: a newer agent may report a cause
- * that this release does not know.
+ * The causes that can block an agent or make it put off an upgrade. Readers must accept other causes too, because a
+ * newer agent may report one that this release does not know.
  *
  * @module
  */
@@ -49,7 +49,7 @@ export function isBlockedBy(
   return blockedBy?.includes(cause) ?? blockedMessage(blocked, cause) !== undefined;
 }
 
-/** The reasons of a heartbeat's `deferred`. */
+/** The reasons for which a device puts off an upgrade or task, as given in a heartbeat's `deferred`. */
 export const DEFER_REASONS = [
   "AgentNotReady",
   "UpdaterUnavailable",

@@ -39,17 +39,17 @@ export type MachineReadings = {
   readonly hotC?: number;
 };
 
-/** Decodes the readings in a response of the updater. */
+/** Decodes the memory and temperature readings in a response of the updater. */
 export const machineResponse: Decoder<{ readonly machine?: MachineReadings }> = object({
   machine: optional(object(MACHINE_READINGS)),
 });
 
-/** What can take the space of a disk. */
+/** The categories into which a disk's used space is broken down. */
 export const DISK_PARTS = ["images", "volumes", "containers", "logs", "agents", "other"] as const;
 /** One of {@link DISK_PARTS}. */
 export type DiskPart = (typeof DISK_PARTS)[number];
 
-/** Decodes what takes the space of a disk. */
+/** Decodes the breakdown of a disk's used space. */
 export const diskUse: Decoder<DiskUse> = object({
   mount: described("The folder whose disk was measured.", oneOf(["/usr", "/var"])),
   podmanDisk: described("Whether Podman's own file system was measured instead of that folder's.", optional(flag)),
@@ -64,7 +64,7 @@ export const diskUse: Decoder<DiskUse> = object({
   agents: described("The agent's binaries, in MiB.", optional(integer(0))),
   other: described("Everything else, and whatever could not be measured, in MiB.", integer(0)),
 });
-/** What takes the space of a disk, in MiB. A part that is empty or could not be measured is absent. */
+/** A breakdown of a disk's used space, in MiB. A part that is empty or could not be measured is absent. */
 export type DiskUse = {
   readonly mount: "/usr" | "/var";
   readonly podmanDisk?: boolean;

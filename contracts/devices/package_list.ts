@@ -21,7 +21,10 @@ export const packageList: Decoder<PackageList> = object({
   schema: integer(1),
   sources: text({ what: "text", maxChars: PACKAGE_LIST_MAX_BYTES, minChars: 0 }),
 });
-/** A device's source packages. They are one text, because a reader searches thousands of lists for a single name. */
+/**
+ * A device's source packages. They are kept in a single string, because a reader searches thousands of lists for one
+ * name.
+ */
 export type PackageList = {
   readonly schema: number;
   /** Sorted `NAME=VERSION` pairs, separated by spaces. A name repeats for each of its versions. An unknown version is empty. */

@@ -28,7 +28,9 @@ export const READINESS_STEPS = [
 /** One of {@link READINESS_STEPS}. */
 export type ReadinessStep = (typeof READINESS_STEPS)[number];
 
-/** Steps whose failure says nothing about the binary. */
+/**
+ * The startup steps that depend on the agent's environment. If one fails, that does not show that the binary is bad.
+ */
 export const ENVIRONMENT_STEPS: ReadonlySet<ReadinessStep> = new Set([
   "podman",
   "clock",
@@ -42,7 +44,7 @@ export const ENVIRONMENT_STEPS: ReadonlySet<ReadinessStep> = new Set([
   "status",
 ]);
 
-/** Exit code of an agent that could not reach NATS in its window: `EX_TEMPFAIL` of sysexits.h. */
+/** Exit code of an agent that could not reach NATS in time: `EX_TEMPFAIL` of sysexits.h. */
 export const EXIT_ENVIRONMENT = 75;
 
 /**

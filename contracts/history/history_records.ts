@@ -1,7 +1,8 @@
 /**
- * What `task-history` keeps about releases, deployments and schedules, and the parts that the records of runs share.
+ * The records that the bucket `task-history` keeps about releases, deployments and schedules. The records of task runs
+ * reuse some of their parts.
  *
- * Their keys have several tokens, so a reader that lists the runs with `*` never sees them.
+ * Their keys have several tokens, so a reader that lists the task runs with `*` never sees them.
  *
  * @module
  */
@@ -66,17 +67,17 @@ const rollout = {
   podmanV0: optional(podmanV0),
 };
 
-/** Decodes how far one version and revision of a release got. */
+/** Decodes the history record of a release's rollout, for one version and revision. */
 export const rolloutHistoryRecord: Decoder<RolloutHistoryRecord> = object({
   ...rollout,
   version,
 });
-/** Decodes how far one workload and revision of a deployment got. */
+/** Decodes the history record of a deployment's rollout, for one workload and revision. */
 export const deploymentRolloutRecord: Decoder<RolloutHistoryRecord> = object({
   ...rollout,
   version: shortText,
 });
-/** How far one version and revision of a release or deployment got. */
+/** The history record of a rollout. It says how far one version and revision of a release or deployment got. */
 export type RolloutHistoryRecord = {
   readonly schema: number;
   readonly name: string;
@@ -108,9 +109,12 @@ export type RolloutHistoryRecord = {
    * them did. The command `proceed` removes this field.
    */
   readonly died?: { readonly at: string; readonly devices: string[] };
-  /** What a release rolled out. Earlier operators did not record it. */
+  /** The agent binaries that a release rolled out. Earlier operators did not record them. */
   readonly artifacts?: ReleaseArtifact[];
-  /** What a deployment rolled out. It is stored under a key of its own, from which readers put it back. */
+  /**
+   * The containers that a deployment rolled out. They are stored under a separate key, and readers fill this field in
+   * from there.
+   */
   readonly podmanV0?: PodmanV0;
 };
 
@@ -154,7 +158,10 @@ export const deploymentChangeRecord: Decoder<DeploymentChangeRecord> = object({
   spec: optional(fleetDeploymentSpec),
   valueChange: optional(valueChange),
 });
-/** One change or deletion of a deployment, or, with `valueChange` and no spec, the start of a rollout of values. */
+/**
+ * One change or deletion of a deployment. With `valueChange` and no spec, it records the start of a rollout of secrets
+ * or labels instead.
+ */
 export type DeploymentChangeRecord = ChangeRecord<FleetDeploymentSpec> & { readonly valueChange?: ValueChange };
 
 /** One change or deletion of a resource. */
@@ -179,7 +186,10 @@ export type ChangeRecord<Spec> = {
   readonly tooLarge?: boolean;
 };
 
-/** Decodes a schedule's tick, or a request for an extra run. It has either `run` or `skipped`. */
+/**
+ * Decodes the record of a time at which a schedule was due (a tick), or of a request for an extra run. It has either
+ * `run` or `skipped`.
+ */
 export const tickRecord: Decoder<TickRecord> = object({
   schema: integer(1),
   name: resourceName,
@@ -189,7 +199,7 @@ export const tickRecord: Decoder<TickRecord> = object({
   run: optional(resourceName),
   skipped: optional(object({ reason, message: detail })),
 });
-/** One tick of a schedule. */
+/** The record of one time at which a schedule was due. */
 export type TickRecord = {
   readonly schema: number;
   readonly name: string;
@@ -212,7 +222,7 @@ function keyPrefix(type: Parameters<typeof historyFilter>[0], name: string): str
   return `${type}.${canonicalDigest({ name })}`;
 }
 
-/** Key filter for the records of one name, or of all. */
+/** Key filter for the history records of one type. If `name` is given, it matches only that resource's records. */
 export function historyFilter(
   type: HistoryRecordType | "deployment-rollout" | "deployment-change" | "deployment-values",
   name?: string,

@@ -9,9 +9,10 @@ import { shortText } from "../core/formats.ts";
 import { type DeploymentChangeRecord, deploymentChangeRecord } from "./history_records.ts";
 
 /**
- * The key of a workload. Clients may write under this prefix, and no reader of changes lists the key.
+ * The key under which the history stores a workload. Clients have permission to write under its prefix, but readers
+ * that list a deployment's changes do not see the key.
  *
- * @param digest Its `workloadVersion`
+ * @param digest The workload's `workloadVersion`
  */
 export function workloadKey(digest: string): string {
   return `deployment-change.workload.${digest}`;
@@ -21,8 +22,8 @@ export function workloadKey(digest: string): string {
 export type SpecReference = Omit<FleetDeploymentSpec, "podmanV0"> & { readonly workload: string };
 
 /**
- * A deployment's change as it is stored, where specs may refer to their workloads. A record with `specRef` also sets
- * `tooLarge`. Otherwise an earlier client would mistake the record for a deletion.
+ * A deployment's change as it is stored, in which a spec may have its workload's digest instead of the workload. A
+ * record with `specRef` also sets `tooLarge`. Otherwise an earlier client would mistake the record for a deletion.
  */
 export type StoredDeploymentChange = DeploymentChangeRecord & {
   readonly previousRef?: SpecReference;

@@ -71,7 +71,9 @@ export const restartRecord = object({
   ...target,
   at: instant,
   author: changeAuthor,
-  /** A record is written before its request is sent, and stays `Unanswered` if no answer comes. */
+  /**
+   * How the restart ended. The record is written before the request is sent, and stays `Unanswered` if no answer comes.
+   */
   outcome: oneOfOr(["Unanswered", "Restarted", "Refused", "Failed"], "Unanswered"),
   message: optional(detail),
 });
@@ -79,7 +81,7 @@ export type RestartRecord = Decoded<typeof restartRecord>;
 
 export type RestartScope = { readonly deviceId: string } | { readonly deployment: string };
 
-/** The key of a record in `task-history`. A deployment's name may have dots, so its digest stands in. */
+/** The key of a restart's record in `task-history`. It uses a digest of the deployment's name, which may have dots. */
 export function restartKey({ deployment, deviceId, id }: RestartRecord): string {
   return `restart.${canonicalDigest({ name: deployment })}.${deviceId}.${id}`;
 }

@@ -20,8 +20,8 @@ export const STABLE_VERSIONS_SCHEMA = 1;
 export const STABLE_VERSIONS_MAX = 5;
 
 /**
- * The key prefix of a list, by kind. The resource's name follows it. No release's name starts with `_`, so these keys
- * cannot collide with a release's rollout record.
+ * The key prefix of a list of stable versions, by kind of resource. The resource's name follows it. No release's name
+ * starts with `_`, so these keys cannot collide with a release's rollout record.
  */
 export const STABLE_VERSIONS_PREFIX = {
   AgentRelease: "_stable-release.",
@@ -53,7 +53,7 @@ export type StableVersion = {
   readonly rollBack?: boolean;
 };
 
-/** Decodes a resource's list. */
+/** Decodes the list of a release's or deployment's stable versions. */
 export const stableVersions: Decoder<StableVersions> = object({
   schema: integer(1, STABLE_VERSIONS_SCHEMA),
   uid: uuid,

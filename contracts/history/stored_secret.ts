@@ -1,5 +1,6 @@
 /**
- * What `fleet-secrets` holds: one record for each secret or registry login, and each group or device that it is set for.
+ * The records in the bucket `fleet-secrets`. A secret or registry login has one record for each group or device that it
+ * is set for.
  *
  * @module
  */
@@ -23,7 +24,7 @@ import {
  */
 export const SECRET_VERSIONS_MAX = 4;
 
-/** Identifies a record. It has either `group` or `device`. */
+/** Identifies the record of a secret or registry login. It has either `group` or `device`. */
 export type SecretRef = {
   readonly type: "secret" | "login";
   /** The secret's name, or the registry of a login. */
@@ -50,7 +51,10 @@ export type StoredSecret = SecretRef & {
   readonly versions: readonly (SecretVersion & { readonly value: SecretValue })[];
   /** The random key from which new versions are derived. Earlier releases write none. */
   readonly versionKey?: string;
-  /** The version of a first value that was undone. Unlike a deleted value, it is removed from the devices. */
+  /**
+   * Set if an undo took back the secret's first value: the version of that value. Devices lose an undone value, whereas
+   * they keep a deleted one.
+   */
   readonly undone?: string;
   /** The deletion or undo that has left the secret without a value, and the versions that it had until then. */
   readonly removal?: SecretStamp & { readonly versions: readonly string[] };

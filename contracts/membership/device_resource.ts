@@ -148,9 +148,12 @@ export type EarlierFailure = {
   readonly blocking?: boolean;
 };
 
-/** The longest list of `absences` that older programs accept. It also limits `shortAbsences`. */
+/** Maximum length of a device's `absences` and `shortAbsences`. Older programs accept no longer list of `absences`. */
 export const ABSENCES_MAX = 8;
-/** The limit of `earlierAbsences`. With `absences`, they cover over two weeks of nights and lunch breaks. */
+/**
+ * Maximum length of a device's `earlierAbsences`. Together with `absences`, that covers over two weeks of nights and
+ * lunch breaks.
+ */
 export const EARLIER_ABSENCES_MAX = 24;
 
 const absence = object({

@@ -1,10 +1,10 @@
 /**
  * How a device joins and logs in with a key of its own.
  *
- * Each login carries the public key, a signature of the server's nonce, and a {@link Credential}. The server tells a
- * refused client nothing, so the callout answers questions by admitting the device briefly to an empty account. The
- * device reads the {@link JoinAnswer} from its own permissions there. A separate service could answer instead, but
- * users would have one more program to run.
+ * Each login carries the public key, a signature of the server's nonce, and a {@link Credential}. NATS asks a service,
+ * the auth callout, whether to accept the login. NATS tells a refused client nothing, so to give a device an answer,
+ * the callout admits it briefly to an empty account. The device reads the {@link JoinAnswer} from its own permissions
+ * there. A separate service could answer instead, but users would have one more program to run.
  *
  * @module
  */
@@ -21,16 +21,16 @@ export const fleetId = text({ what: "a fleet id", maxChars: 32, pattern: /^[0-9a
 export const tokenId = text({ what: "a token id of 8 hexadecimal digits", maxChars: 8, pattern: /^[0-9a-f]{8}$/ });
 export const publicKey = text({ what: "a device's public key", maxChars: 56, pattern: /^U[A-Z2-7]{55}$/ });
 
-/** `<token id>.<secret>` */
+/** Decodes a join token, which has the form `<token id>.<secret>`. */
 const joinToken = text({ what: "a join token", maxChars: 73, pattern: /^[0-9a-f]{8}\.[0-9a-f]{64}$/ });
 
 /**
- * The callout's proof that a key joined under an id. A receipt alone admits nobody. It lets a device ask for approval
- * if the server has forgotten the device, and is opaque to the device.
+ * Decodes a receipt: the auth callout's proof that a key joined under a device id. A receipt alone admits nobody. It
+ * lets a device ask for approval if the server has forgotten the device, and is opaque to the device.
  */
 export const receipt = text({ what: "a receipt", maxChars: 256, pattern: /^[a-z0-9_-]+$/ });
 
-/** What `fleetctl token create` writes. */
+/** Decodes the join file, which `fleetctl token create` writes. */
 export const joinFile = object({
   schema: oneOf([1]),
   servers: described("The NATS servers.", list(text({ what: "a NATS URL", maxChars: 512 }), 16, 1)),
@@ -57,7 +57,10 @@ export type Credential =
 /** Maximum size of the inventory in a login, in bytes: every value at its limit, with room for more. */
 const LOGIN_INVENTORY_MAX_BYTES = 4 * 1_024;
 
-/** The `auth_token` of a login. Earlier callouts ignore its third part. */
+/**
+ * Encodes a credential as a login's `auth_token`: the purpose, the token or receipt, and any inventory. Earlier auth
+ * callouts ignore the inventory.
+ */
 export function credentialText(credential: Credential): string {
   const login = `${credential.purpose}:${credential.purpose === "join" ? credential.token : credential.receipt}`;
   if (credential.inventory === undefined) return login;

@@ -246,11 +246,14 @@ const BLOCKED_PORTS: ReadonlySet<number> = new Set(
 export interface ReleaseProblem {
   /** Dotted path of the field. */
   readonly field: string;
-  /** One line that starts with the field. */
+  /** A one-line message that starts with the field's path. */
   readonly message: string;
 }
 
-/** Checks made when a release is applied. They are not part of the decoder, so that stored releases stay readable. */
+/**
+ * Finds the artifact URLs whose port `fetch()` refuses. This is checked when a release is applied, and not by the
+ * decoder, so that stored releases stay readable.
+ */
 export function artifactProblems(artifacts: readonly Pick<ReleaseArtifact, "url">[], path: string): ReleaseProblem[] {
   return artifacts.flatMap(({ url }, index) => {
     const port = portOf(url);

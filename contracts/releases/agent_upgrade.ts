@@ -131,9 +131,9 @@ export type AgentUpgradeAttempt = {
   readonly arch: Architecture;
   /** The binary to install. */
   readonly artifact: AttemptArtifact;
-  /** A digest that identifies the release. The device only repeats it in its status, for the operator. */
+  /** A digest that identifies the release. The device only repeats it in its status. */
   readonly releaseIdentity?: string;
-  /** Revision of the release, for the operator that reads it back. */
+  /** The release's revision. Only the operator reads it. */
   readonly releaseRevision?: number;
 };
 
@@ -204,7 +204,7 @@ export const postMortemShape: Decoder<PostMortem> = object({
   unit: optional(shortText),
   invocationId: optional(shortText),
 });
-/** Diagnostics of a failed candidate. */
+/** Diagnostics of a new agent binary (the candidate) that has failed. */
 export type PostMortem = {
   /** `probe` if the candidate failed in its self-test, and `start` if it failed as a service. */
   readonly stage: "probe" | "start";
@@ -272,11 +272,11 @@ export type AgentUpgradeStatus = {
   readonly deviceId: string;
   /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
   readonly attemptDigest?: string;
-  /** As in the attempt. */
+  /** The attempt's target version. */
   readonly targetVersion?: string;
-  /** As in the attempt. */
+  /** The artifact's SHA-256. */
   readonly artifactSha256?: string;
-  /** As in the attempt. */
+  /** The attempt's `releaseIdentity`. */
   readonly releaseIdentity?: string;
   /** The current phase. */
   readonly phase: UpgradePhase;

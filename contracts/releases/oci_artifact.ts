@@ -30,7 +30,7 @@ export const OCI_FORM_ANNOTATION = "fleet.nationtech.io/form";
 
 /** Architectures as OCI names them. */
 export const OCI_ARCHITECTURES: Readonly<Record<Architecture, string>> = { x86_64: "amd64", aarch64: "arm64" };
-/** The variants that every device of an architecture runs. */
+/** The CPU variants, as OCI names them, that every device of an architecture can run. */
 const OCI_VARIANTS: Readonly<Record<Architecture, readonly string[]>> = { x86_64: ["v1"], aarch64: ["v8"] };
 
 const mediaType = text({ what: "a media type", maxChars: OCI_MEDIA_TYPE_MAX_CHARS });
@@ -213,7 +213,7 @@ export interface AgentLayerSource {
   readonly form: BinaryForm;
   /** Its size in bytes. */
   readonly sizeBytes: number;
-  /** Lower-case hexadecimal. */
+  /** The binary's SHA-256, in lower-case hexadecimal. */
   readonly sha256: string;
 }
 
@@ -259,7 +259,7 @@ export function agentIndex(
 }
 
 /**
- * The tag of a version. A plus sign is not allowed in tags.
+ * The registry tag of an agent version. A plus sign is not allowed in tags, so it becomes `_`.
  *
  * @param version The version
  * @param form The build type

@@ -32,7 +32,10 @@ const TAG_REGEXP = /^\w[\w.-]*$/;
 const DIGEST_REGEXP = /^sha256:[0-9a-f]{64}$/;
 
 const stripAnchors = ({ source }: RegExp) => source.slice(1, -1);
-/** A whole reference in Go's syntax, for the API server. It does not limit the port or the lengths of the parts. */
+/**
+ * The regular expression with which the Kubernetes API server checks a whole reference, in Go's syntax. It does not
+ * limit the port or the lengths of the parts.
+ */
 export const OCI_REFERENCE_PATTERN: string =
   `^oci://(?i:${stripAnchors(HOST_REGEXP)})/${stripAnchors(REPOSITORY_REGEXP)}` +
   `(?::${stripAnchors(TAG_REGEXP)}|@${stripAnchors(DIGEST_REGEXP)})$`;
@@ -115,7 +118,7 @@ function buildReference(
     : { problem: "has a repository that is not lower-case names separated by slashes" };
 }
 
-/** The name of the target in the registry's own URLs. */
+/** Returns a reference's tag or digest, as it appears in the registry's URLs. */
 export function ociTargetName({ target }: Pick<OciReference, "target">): string {
   return target.kind === "tag" ? target.tag : target.digest;
 }

@@ -1,11 +1,11 @@
 /**
- * Every reason that the agent or the updater writes into the status of an agent upgrade. The list binds writers only:
- * decoders accept any reason, because a newer device may report one that this release does not know.
+ * Every reason that the agent or the updater writes into the status of an agent upgrade. Decoders accept other reasons
+ * too, because a newer device may report one that this release does not know.
  *
  * @module
  */
 
-/** The reasons, in the order in which an attempt can run into them. */
+/** The reasons in an agent upgrade's status, in the order in which an attempt can run into them. */
 export const UPGRADE_REASONS = [
   // Written by the agent.
   "InvalidIntent",
@@ -54,7 +54,7 @@ export const UPGRADE_REASONS = [
   "ProbeCanceled",
   "SelfTestFailed",
   "ProbeUnavailable",
-  // Switch.
+  // The switch to the new agent.
   "StopTimedOut",
   "SwitchFailed",
   "RepairRequested",
@@ -62,7 +62,7 @@ export const UPGRADE_REASONS = [
   "KilledBeforeReady",
   "NeverReady",
   "WatchdogExpired",
-  // After the commit.
+  // After the upgrade was committed.
   "AgentDamaged",
   // Any step.
   "EnvironmentUnavailable",

@@ -1,5 +1,6 @@
 /**
- * How a write changes annotations. It names only those that it changes, so that the annotations of other tools stay.
+ * Edits to a resource's annotations. A write names only the annotations that it changes, so that those of other tools
+ * stay.
  *
  * @module
  */
@@ -38,7 +39,7 @@ function editsDecoder(key: Decoder<string>, additions: Decoder<Annotations>): De
   });
 }
 
-/** Decodes the edits that a store takes. */
+/** Decodes edits to annotations, with the limits on keys and size that a resource store enforces. */
 export const annotationEdits: Decoder<AnnotationEdits> = editsDecoder(annotationKey, boundedAnnotations);
 
 /**

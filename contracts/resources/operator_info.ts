@@ -1,5 +1,6 @@
 /**
- * The operator's record of its version. It is in `fleet-resources`, which exists with either store.
+ * The operator's record of its version. It is in the NATS bucket `fleet-resources`, which exists even if the resources
+ * are stored in Kubernetes.
  *
  * @module
  */
@@ -21,5 +22,8 @@ export type OperatorInfo = Decoded<typeof operatorInfo>;
 /** The capability of an operator that keeps to a deployment's `spec.window`. */
 export const CHANGE_WINDOW_V1 = "ChangeWindowV1";
 
-/** The capability of an operator that delays a removal after an edit that adds a group without devices. */
+/**
+ * The capability of an operator that delays removing a deployment from devices if the edit also adds a group that has
+ * no devices.
+ */
 export const EMPTY_GROUP_DELAY_V1 = "EmptyGroupDelayV1";

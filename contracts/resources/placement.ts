@@ -12,21 +12,25 @@ import { described, schemaOf, withRules, withSchema } from "../core/schema.ts";
 const anything: Decoder<unknown> = (value) => value;
 
 /**
- * Decodes `matchLabels`. Unless values are nullable, the API server drops a label written as `site:`, and the selector
- * matches too much.
+ * Decodes `matchLabels`. Its values are nullable in the schema. Otherwise the Kubernetes API server would drop a label
+ * written as `site:`, and the selector would match too many devices.
  */
 const selectedLabels = withRules(
   withSchema({ additionalProperties: { ...schemaOf(labels).additionalProperties, nullable: true } }, labels),
   { rule: "self.all(key, type(self[key]) == string)", message: "each label must have a value" },
 );
 
-/** Decodes a selector. `matchExpressions` is unsupported, and is kept only so that it can fail closed. */
+/**
+ * Decodes a selector. `matchExpressions` is unsupported. It is kept only so that a selector that uses it matches no
+ * device, instead of too many.
+ */
 export const targetSelector: Decoder<TargetSelector> = described(
   "Selects among the devices of allowedGroups; {} selects them all.",
   object({
     // Nullable, so that an empty `matchLabels:` reaches the admission policy instead of being dropped.
     matchLabels: described("A device must have all of these labels.", optional(selectedLabels), { nullable: true }),
-    // Unless it is nullable, the API server drops an empty `matchExpressions:`, and the selector fails open.
+    // Nullable, because the API server would otherwise drop an empty `matchExpressions:`, and the selector would match
+    // devices instead of none.
     matchExpressions: described(
       "Not supported: if present, even empty, no device matches. A deployment stays where it runs.",
       optional(anything),
@@ -50,18 +54,19 @@ const distinctGroups = refined(list(groupName, GROUPS_MAX, 1), (names, path) => 
 });
 const describedGroups = withRules(
   described("Only devices in at least one of these groups are targeted.", distinctGroups),
-  // Not a Kubernetes set: server-side apply would merge two writers' groups, and authorize both.
+  // The list is not declared as a Kubernetes set, because server-side apply would then merge two writers' groups, and
+  // authorize both.
   { rule: "self.all(a, self.exists_one(b, a == b))", message: "must not name a group twice" },
 );
 /** Decodes `allowedGroups`, which requires at least one group. */
 export const allowedGroups: Decoder<string[]> = (value: unknown, path: string): string[] =>
   describedGroups(value, path);
-// Copies the schema, and the structure by which `decodeProblems` finds every wrong group.
+// Copy the decoder's schema and structure. `decodeProblems` needs the structure to report every invalid group.
 Object.assign(allowedGroups, describedGroups);
 
 /** The placement fields of a release, deployment or run. */
 export interface PlacementRule {
-  /** At least one of them must authorize the device. */
+  /** The device must be in at least one of these groups. */
   readonly allowedGroups: readonly string[];
   /** The labels that the device must have. */
   readonly targetSelector: TargetSelector;
@@ -75,7 +80,7 @@ export interface PlacementSubject {
   readonly labels: Readonly<Record<string, string>>;
 }
 
-/** Whether a device is placed, and if not, why. */
+/** Whether a placement rule targets a device, and if not, why. */
 export type Placement =
   | { readonly placed: true }
   | { readonly placed: false; readonly reason: "NotInAllowedGroup" | "LabelsDiffer" | "MatchExpressionsUnsupported" };
@@ -87,7 +92,8 @@ export type Placement =
  * @param subject The device
  */
 export function place(rule: PlacementRule, subject: PlacementSubject): Placement {
-  // Fail closed, even on an empty list: an old operator must not ignore what a newer one would enforce.
+  // Target no device if `matchExpressions` is set, even to an empty list. An old operator must not ignore what a newer
+  // one would enforce.
   if (rule.targetSelector.matchExpressions !== undefined) {
     return { placed: false, reason: "MatchExpressionsUnsupported" };
   }

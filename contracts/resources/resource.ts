@@ -45,7 +45,10 @@ const ownAnnotations = object({
   })),
 });
 
-/** Decodes stored annotations. It checks only the one that the fleet reads, so no other makes a resource unreadable. */
+/**
+ * Decodes stored annotations. Only the identity annotation is validated, so that no other annotation can make a
+ * resource unreadable.
+ */
 export const annotations: Decoder<Annotations> = withSchema({
   type: "object",
   additionalProperties: { type: "string" },
@@ -118,7 +121,7 @@ export interface StoredResource<K extends ResourceKind, Spec, Status> {
   readonly apiVersion: typeof API_VERSION;
   /** Which resource it is. */
   readonly kind: K;
-  /** Names and versions. */
+  /** The resource's name, UID and other metadata. */
   readonly metadata: StoredMetadata;
   /** The desired state. */
   readonly spec: Spec;

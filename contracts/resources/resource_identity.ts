@@ -24,7 +24,10 @@ export function resourceIdentity(
   return { uid: id, generation: Math.max(1, generation + Number(offset)) };
 }
 
-/** The annotations that give this identity to a resource whose `metadata.generation` is `storedGeneration`. */
+/**
+ * Returns the annotation that gives a resource the UID and generation that it had in another store. `storedGeneration`
+ * is the resource's `metadata.generation` in its new store.
+ */
 export function identityAnnotations(name: string, { generation, uid }: ResourceIdentity, storedGeneration: number) {
   return { [IDENTITY_ANNOTATION]: `${name}/${uid}/${generation - storedGeneration}` };
 }

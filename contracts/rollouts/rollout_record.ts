@@ -95,7 +95,7 @@ export type WaveStatus = {
   readonly succeeded?: number;
 };
 
-/** What a rollout that stands still can wait for, in the order in which a status lists them. */
+/** The things that a stalled rollout can be waiting for, in the order in which a status lists them. */
 export const AWAITED_REASONS = [
   "CanariesAway",
   "CanariesOffInWindow",
@@ -108,7 +108,7 @@ export const AWAITED_REASONS = [
   "Offline",
 ] as const;
 export type AwaitedReason = (typeof AWAITED_REASONS)[number];
-/** How many devices a status names for each reason. */
+/** How many devices a rollout's status names for each thing that the rollout is waiting for. */
 export const AWAITED_NAMES_MAX = 3;
 /** Maximum length of a status's `waitingFor`. It leaves room for the reasons of a newer operator. */
 const AWAITED_MAX = 16;
@@ -162,13 +162,16 @@ const canary = object({
 /** A device that gets a change first. */
 export type Canary = {
   readonly id: string;
-  /** The agent process that was first seen running the version, and since when, by the broker's clock. */
+  /**
+   * The canary's trial period (soak): the process that was first seen running the version, and since when, by the
+   * broker's clock.
+   */
   readonly soak?: {
-    /** Identifies the process. Another process in the same `boot` is a restart. */
+    /** Identifies the process. A different process in the same `boot` means that it has restarted. */
     readonly process: number;
     readonly since: string;
     readonly boot?: number;
-    /** What the process was started for. Another value starts the soak over. */
+    /** Changes with each deliberate restart, such as a retry or a reboot task. The soak then starts over. */
     readonly order?: string;
     /** When the device was last heard from, while it is silent. */
     readonly pausedAt?: string;
@@ -191,7 +194,10 @@ const cohort = object({
   leaving: optional(list(deviceId, WAVE_SIZE_MAX)),
   displaced: optional(integer(0)),
 });
-/** The devices of one architecture and build type. Each device in their current wave is in one of four lists. */
+/**
+ * The state of a rollout for the devices of one architecture and build type. Each device in the current wave is in one
+ * of four lists.
+ */
 export type Cohort = {
   readonly name: string;
   readonly wave: number;
@@ -202,11 +208,14 @@ export type Cohort = {
   /** Devices that have started the change, and have not succeeded so far. */
   readonly started: string[];
   readonly succeeded: string[];
-  /** The soaks that have begun in the first wave. */
+  /** The devices of the first wave whose trial period (soak) has begun. */
   readonly soaks: Canary[];
   /** When the current wave passed, unless it is the first wave. The next wave starts one soak period later. */
   readonly passedAt?: string;
-  /** Whether its canaries have soaked. In a fleet of at most ten targets, the other devices then need not soak. */
+  /**
+   * Whether the cohort's canaries have completed their trial period (soak). With at most ten targets, the other devices
+   * then need no soak.
+   */
   readonly hasSoaked?: boolean;
   /** How many failed or silent devices a person has accepted with `proceed`. */
   readonly excused?: number;
@@ -218,7 +227,10 @@ export type Cohort = {
   readonly displaced?: number;
 };
 
-/** Decodes a record in `release-rollout`. Operators change it by compare-and-set, and write only attempts it allows. */
+/**
+ * Decodes a rollout's record in `release-rollout`. Operators change it by compare-and-set, and send a device a change
+ * only if the record allows it.
+ */
 export const rolloutRecord: Decoder<RolloutRecord> = object({
   schema: integer(1, ROLLOUT_SCHEMA),
   releaseUid: uuid,
@@ -261,17 +273,22 @@ export type RolloutRecord = {
   readonly soaking?: number;
   /** The UID of the release or deployment. */
   readonly releaseUid: string;
-  /** The canaries that must pass. Empty once the rollout is open. */
+  /** The canaries that must pass. Empty once the rollout has opened to the other devices. */
   readonly members: Canary[];
   /** The devices that occupy one of the `maxInFlight` slots. */
   readonly inFlight: string[];
-  /** Absent if an operator without waves opened the rollout, which then stays open to all. */
+  /**
+   * The waves of each architecture and build type. Absent if the rollout was opened by an earlier operator that had no
+   * waves; it then stays open to all devices.
+   */
   readonly cohorts?: Cohort[];
-  /** Only earlier operators use it: the release identities whose results the brake counts. */
+  /** The release identities whose results count towards stopping the rollout. Only earlier operators use this field. */
   readonly attempted: string[];
-  /** When a hold was last acknowledged. The analysis ignores earlier attempts. */
+  /**
+   * When a person last acknowledged a hold of the rollout. Attempts from before that time no longer count against it.
+   */
   readonly proceededAt?: string;
-  /** Only earlier operators use it: how many attempts had ended when the brake was last judged to apply. */
+  /** How many attempts had ended when failures last stopped the rollout. Only earlier operators use this field. */
   readonly brakedAfter?: number;
   /**
    * Only earlier operators use it: how many of the `brakedAfter` attempts had not failed, and when the latest was
@@ -279,20 +296,24 @@ export type RolloutRecord = {
    */
   readonly brakedOn?: { readonly succeeded: number; readonly latest: string };
   /**
-   * Since when it is unclear whether the change or an outage has silenced devices. Nothing starts until that is clear.
+   * Set while it is unclear whether devices fell silent because of the change or of an outage: when that doubt began.
+   * No device starts the change meanwhile.
    */
   readonly doubtedAt?: string;
-  /** What the devices are to run, and since when their attempts count against it. A retry keeps both. */
+  /**
+   * Names what is being rolled out, and says since when the devices' attempts count against it. A retry changes
+   * neither.
+   */
   readonly content?: { readonly name: string; readonly since?: string };
-  /** The id of a hold that an earlier operator, which recorded no phases, has left. */
+  /** The id of a hold that this record has inherited from an earlier operator, which recorded no `phase`. */
   readonly inheritedHold?: string;
   /** When the rollout's observation period began. */
   readonly stableAt?: string;
   /** The devices whose containers have crashed since they took the change, until the observation ends. */
   readonly crashes?: { readonly id: string; readonly at: string }[];
   /**
-   * When devices last crashed whether or not they had the change, to the minute. The field stays while they may be
-   * recovering.
+   * When devices were last seen crashing both with and without the change, to the minute. The field stays while they
+   * may be recovering.
    */
   readonly outageAt?: string;
   /**
@@ -300,22 +321,25 @@ export type RolloutRecord = {
    * began.
    */
   readonly churnPercent?: number;
-  /** Set in the record of a deployment's secrets and labels: the edit that it rolls out. */
+  /** The edit of secrets or labels that is being rolled out. Set only in the record of such a rollout. */
   readonly round?: {
     /** When this round began, in ms. The entries that are written for the round carry this number. */
     readonly id: number;
-    /** The first round after the last stable one. The devices of all rounds since have yet to prove their values. */
+    /**
+     * The `id` of the first round after the last stable one. The secrets and labels of that round and all later ones
+     * are still unproven.
+     */
     readonly since: number;
     /** The deployment's revision. A retry raises it, and so begins another round. */
     readonly revision: number;
     readonly change: ValueChange;
-    /** The versions of the groups' secrets that it rolls out, and those that were stable before. */
+    /** The versions of the groups' secrets that this round rolls out. `earlier` has those that were stable before. */
     readonly versions: string[];
     readonly earlier: string[];
   };
 };
 
-/** Whether the rollout's version is stable, for now or for good. */
+/** Whether the rollout's version counts as stable: the rollout is in its final observation period, or has succeeded. */
 export function isStable(record: Pick<RolloutRecord, "phase"> | undefined): boolean {
   return record?.phase === "Observing" || record?.phase === "Succeeded";
 }

@@ -1,5 +1,6 @@
 /**
- * What statuses and the history say about secrets and labels. They contain names, never values.
+ * Describes changes of secrets and labels, and problems with secrets, for statuses and the history. These descriptions
+ * contain names, never values.
  *
  * @module
  */
@@ -9,7 +10,7 @@ import { LABEL_KEY_MAX_CHARS } from "../core/limits.ts";
 import { described } from "../core/schema.ts";
 import { secretName } from "../containers/secrets.ts";
 
-/** Decodes what has started a rollout of values. */
+/** Decodes the edit of a secret or label that has started a rollout. */
 export const valueChange: Decoder<ValueChange> = object({
   type: described("What has changed.", oneOf(["secret", "label"])),
   name: described("The secret's name, or the label's key.", text({ what: "a name", maxChars: LABEL_KEY_MAX_CHARS })),
@@ -20,17 +21,17 @@ export const valueChange: Decoder<ValueChange> = object({
     optional(oneOf(["removed", "restored"])),
   ),
 });
-/** What has started a rollout of values. Other changes may have joined it since. */
+/** The edit of a secret or label that has started a rollout. Other edits may have joined that rollout since. */
 export type ValueChange = {
   readonly type: "secret" | "label";
   readonly name: string;
   readonly group?: string;
   readonly device?: string;
-  /** Absent for a new value. */
+  /** Whether the value was removed, or restored to an earlier one. Absent for a new value. */
   readonly action?: "removed" | "restored";
 };
 
-/** How many problems a deployment's status lists. */
+/** Maximum number of problems with secrets that a deployment's status lists. */
 export const SECRET_PROBLEMS_MAX = 8;
 
 /** Decodes the problems with a deployment's secrets. */
@@ -42,5 +43,5 @@ export const secretProblems: Decoder<SecretProblem[]> = list(
   }),
   SECRET_PROBLEMS_MAX,
 );
-/** Why some targets may not have the value of a secret that a person would expect. */
+/** A reason why some of a deployment's devices may not have the expected value of a secret. */
 export type SecretProblem = { readonly reason: string; readonly secret: string; readonly devices: number };

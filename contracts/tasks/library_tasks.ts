@@ -1,8 +1,10 @@
 /**
- * The library's view of everything that holds the spec of a run. It promises that a spec has `systemUpgradeV1`, so its
- * decoders refuse a reboot task, and no program takes one for a system upgrade. The product's own types of the same
- * names are in `task_run.ts` and `task_schedule.ts`, and cover both workloads. They are derived from the decoders. Only the
- * promised types are written out, so that their documentation lists each member, and no edit elsewhere can change them.
+ * The library's types and decoders for the documents that contain a task run's spec. The library promises that every
+ * spec has `systemUpgradeV1`. So these decoders refuse a reboot task, and no program mistakes one for a system upgrade.
+ *
+ * The product's own types of the same names are in `task_run.ts` and `task_schedule.ts`. They cover reboots too, and
+ * are derived from the decoders. The library's types are written out instead, so that their documentation lists each
+ * member, and no edit elsewhere can change them.
  *
  * @module
  */
@@ -58,7 +60,7 @@ export const taskPlanManifest: Decoder<TaskPlanManifest> = refined(taskPlanManif
   anyPlanManifest(manifest, path);
   return manifest;
 });
-/** The manifest of a plan. */
+/** The manifest of a task run's plan: a summary of the plan, with the digests of the chunks that list its devices. */
 export type TaskPlanManifest = {
   readonly schema: number;
   /** UID of the run. */
@@ -67,13 +69,13 @@ export type TaskPlanManifest = {
   readonly name: string;
   readonly spec: TaskRunSpec;
   readonly runCreatedAt: string;
-  /** Identifies this plan's chunks; those of other planners are ignored and expire. */
+  /** Identifies this plan's chunks. Chunks that another operator wrote for the same run are ignored, and expire. */
   readonly nonce: string;
   readonly operation: string;
-  /** Devices of the plan, canaries included. */
+  /** How many devices the plan has, canaries included. */
   readonly targets: number;
   readonly canaries: number;
-  /** Matching devices that were left out. */
+  /** How many matching devices were left out. */
   readonly incapable: number;
   /** SHA-256 over the bytes of each chunk, in order. */
   readonly chunks: string[];
@@ -114,7 +116,10 @@ export type TaskHistoryRecord = {
   /** When it ended, or was found deleted. */
   readonly completedAt: string;
   readonly lastError?: string;
-  /** `reasons` and `progress` are absent for a run without a plan, and in the records of older operators. */
+  /**
+   * The failures by reason. This field and `progress` are absent for a run without a plan, and in the records of older
+   * operators.
+   */
   readonly reasons?: FailureReason[];
   readonly progress?: ProgressPoint[];
 };

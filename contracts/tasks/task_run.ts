@@ -38,8 +38,8 @@ export const CANARY_LABEL = "canary";
 export const CANARY_VALUE = "true";
 
 /**
- * The immutability rule. It covers the whole spec, so that members can be neither added nor removed. The CRD and the
- * embedded store both enforce it.
+ * The rule that a task run's spec cannot be changed. It covers the whole spec, so that members can be neither added nor
+ * removed. The CRD and the embedded store both enforce it.
  */
 export const TASK_RUN_IMMUTABLE = {
   rule: "self.spec == oldSelf.spec",
@@ -97,7 +97,7 @@ export const taskRunSpec = withRules(
   }),
   { rule: "has(self.systemUpgradeV1) != has(self.rebootV1)", message: ONE_WORKLOAD },
 );
-/** The spec of a run, with exactly one of the two workloads. */
+/** The spec of a task run, which is either a system upgrade or a reboot. */
 export type TaskRunSpec = Decoded<typeof taskRunSpec>;
 
 /** Phases of a run. */
@@ -105,7 +105,7 @@ export const TASK_RUN_PHASES = ["Planning", "Running", "Complete", "Failed"] as 
 /** One of {@link TASK_RUN_PHASES}. */
 export type TaskRunPhase = (typeof TASK_RUN_PHASES)[number];
 
-/** Reasons of a run's phase; the list is closed. */
+/** Every reason that a task run's status can give for its phase. */
 export const TASK_RUN_REASONS = [
   // Planning.
   "WaitingForGroups",
@@ -218,16 +218,19 @@ export type TaskPlanChunk = {
   readonly others: string[];
 };
 
-/** Decodes a part of a plan's baseline: canaries on which one deployment was healthy when the plan was made. */
+/**
+ * Decodes a list of the canaries on which one deployment was healthy when a task run was planned. Together, these lists
+ * are the plan's *baseline*.
+ */
 export const deploymentBaseline = object({
   deploymentId: uuid,
   name: resourceName,
   canaries: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
 });
-/** A part of a plan's baseline. */
+/** The canaries on which one deployment was healthy when a task run was planned. */
 export type DeploymentBaseline = Decoded<typeof deploymentBaseline>;
 
-/** Key of a part of a plan's baseline in `task-plan`. */
+/** Key in `task-plan` of one {@link DeploymentBaseline}. */
 export function baselineKey(runId: string, nonce: string, index: number): string {
   return `${runId}.${nonce}.baseline.${index}`;
 }
@@ -261,7 +264,7 @@ export const taskPlanManifest: Decoder<TaskPlanManifest> = refined(taskPlanManif
   return manifest;
 });
 
-/** Why a matching device is not a target. */
+/** The reasons for leaving a device out of a task run although it matches the run's groups and labels. */
 export const LEFT_OUT_REASONS = [
   /** Its updater offers no system upgrades: the device lacks systemd or apt, or its ledger is unusable. */
   "CannotUpgradeSystem",
@@ -275,7 +278,7 @@ export const LEFT_OUT_REASONS = [
   "SharedId",
   /** A person has put it on hold. */
   "OnHold",
-  /** Its agent or updater is too old to reboot it, or it lacks systemd. */
+  /** The device cannot be rebooted, because its agent or updater is too old, or it lacks systemd. */
   "CannotReboot",
 ] as const;
 /** One of {@link LEFT_OUT_REASONS}. */
@@ -292,7 +295,7 @@ export const taskLeftOut: Decoder<TaskLeftOut> = object({
   canaries: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
   others: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
 });
-/** A list of devices that were left out. */
+/** A list of devices that were left out of a task run. */
 export type TaskLeftOut = {
   readonly schema: number;
   /** UID of the run. */

@@ -117,7 +117,7 @@ export const taskScheduleSpec = object({
 /** The spec of a schedule. */
 export type TaskScheduleSpec = Decoded<typeof taskScheduleSpec>;
 
-/** Why a tick or a request got no run. */
+/** Why a schedule created no run although one was due or requested. */
 export const SKIP_REASONS = ["RunActive", "Suspended", "TooLate"] as const;
 /** One of {@link SKIP_REASONS}. */
 export type SkipReason = (typeof SKIP_REASONS)[number];

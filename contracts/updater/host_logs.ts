@@ -16,12 +16,12 @@ export const hostLogRequest = object({
   protocol: oneOf([UPDATER_PROTOCOL]),
   request: oneOf(["logs"]),
   log: hostLogName,
-  /** Asks for the boot before this one. */
+  /** Asks for the log of the previous boot. */
   previous: optional(flag),
   tail: integer(1, LOG_LINES_MAX),
-  /** The `cursor` of the last response. */
+  /** Asks for the lines after this `cursor`, taken from the last response. */
   after: optional(journalCursor),
-  /** The `position` of a line of an earlier response. */
+  /** Asks for the lines before this `position`, taken from a line of an earlier response. */
   before: optional(logPosition),
   /** Asks for the kernel's lines of earlier boots too. */
   everyBoot: optional(flag),
@@ -35,19 +35,22 @@ export type HostLogRequest = Decoded<typeof hostLogRequest>;
 const wholeLine = object({
   atUs: integer(0),
   text: text({ what: "text", maxChars: SOCKET_MESSAGE_MAX_BYTES, minChars: 0 }),
-  /** Absent from an older updater. */
+  /** The line's position in the log. An older updater omits it. */
   position: optional(logPosition),
 });
 
 export const hostLog = object({
   /** Oldest first. */
   lines: list(wholeLine, LOG_LINES_MAX),
-  /** Names the newest entry. Absent if the log is empty. */
+  /** Identifies the newest entry of the log. Absent if the log is empty. */
   cursor: optional(journalCursor),
-  /** The limit because of which older lines were left out. */
+  /** Set if older lines were left out: the limit that was reached. */
   cutBy: optional(oneOf(["size", "time"])),
 });
 export type HostLog = Decoded<typeof hostLog>;
 
-/** A response that is `ok`. The log is null if the journal has no previous boot. */
+/**
+ * Decodes the updater's successful response to a `logs` request. The log is null if the request asks for the previous
+ * boot and the journal has none.
+ */
 export const hostLogResponse = object({ log: nullable(hostLog) });

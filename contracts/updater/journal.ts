@@ -67,7 +67,10 @@ export interface Transaction {
   readonly startedAt: string;
   readonly updatedAt: string;
   readonly transitions: readonly PhaseTransition[];
-  /** The first failure, which a failed rollback does not overwrite. Another release may have written its reason. */
+  /**
+   * The first failure, which a failed rollback does not overwrite. Its reason can be any string, because another
+   * release of the updater may have written it.
+   */
   readonly finding?: Failure<string>;
   /** What the transaction waits for, or why its rollback failed. */
   readonly detail?: string;
@@ -86,7 +89,10 @@ export interface Commit {
 
 export interface UpdaterRecord {
   readonly transaction: Transaction | null;
-  /** The last commit before the transaction. An older updater ignores it, and drops it when it writes. */
+  /**
+   * The last upgrade that was committed before `transaction`. An older updater ignores this field, and drops it when it
+   * writes.
+   */
   readonly earlierCommit?: Commit;
   /** The outcomes of finished attempts, oldest first. */
   readonly history: readonly AttemptOutcome[];
@@ -199,7 +205,7 @@ export function isQuarantined({ transaction }: UpdaterRecord): boolean {
 export function lastCommit({ earlierCommit, transaction }: UpdaterRecord): Commit | undefined {
   if (transaction?.phase !== "committed") return earlierCommit;
   const { attempt: { artifact: { sha256 } }, previousPath, targetPath: path } = transaction;
-  // An attempt for the agent that was already running has replaced nothing.
+  // An upgrade to the agent that was already running has replaced nothing, so keep the earlier commit's `previous`.
   if (previousPath === path) {
     return defined({ path, sha256, previous: earlierCommit?.path === path ? earlierCommit.previous : undefined });
   }
@@ -247,7 +253,7 @@ export function statusOf(now: Transaction, journalUnit?: string): AgentUpgradeSt
   });
 }
 
-/** What the socket and the library show of a transaction. */
+/** Returns the part of an upgrade transaction that the updater's socket and the library expose. */
 export function viewOf(now: Transaction, journalUnit?: string): TransactionView {
   return {
     phase: now.phase,

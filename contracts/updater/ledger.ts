@@ -89,7 +89,11 @@ export function skippedSourcesFailure(skippedSources: string): UpgradeFailure {
   return upgradeFailure("IndexRefreshFailed", `upgraded without ${skippedSources}`);
 }
 
-/** The reason to report. A run that has skipped sources is past its refresh, so that step cannot have failed. */
+/**
+ * Returns the reason to report for a system upgrade. Skipped apt sources are stored as a failed refresh, and are
+ * reported here under their own reason. A run that has skipped sources is past its refresh, so that step cannot really
+ * have failed.
+ */
 export function reasonOfRun(
   run: Pick<LedgerRun, "reason" | "skippedSources" | "hasUnreachableSource"> & {
     readonly finding?: UpgradeFailure | undefined;
@@ -114,7 +118,9 @@ export interface LedgerRun {
   readonly transitions: readonly SystemUpgradeTransition[];
   /** Whether the run may have changed packages. */
   readonly touched: boolean;
-  /** Whether the upgrade may remove packages: only when the checked simulation did. */
+  /**
+   * Whether the upgrade may remove packages. True only if its simulation, which the updater has checked, removed some.
+   */
   readonly mayRemove: boolean;
   /** The apt sources that the run goes on without, each with its problem. */
   readonly skippedSources?: string | undefined;
@@ -149,7 +155,10 @@ export interface LedgerEntry {
 export interface Ledger {
   /** The latest time at which an attempt was accepted, in ms since the epoch. It never decreases. */
   readonly clockMs: number;
-  /** When the ledger was last renewed, in ms since the epoch. Older attempts may have run, so they are refused. */
+  /**
+   * When a repair last replaced the ledger with an empty one, in ms since the epoch. Attempts from before then may have
+   * run already, so they are refused.
+   */
   readonly lostUntilMs: number;
   /** The boot in which packages were changed. A reboot is due for as long as that boot lasts. */
   readonly rebootOwedBootId?: string;

@@ -1,6 +1,6 @@
 /**
- * The documents of a reboot task. Its intents and statuses share the buckets, the keys and the status document of system
- * upgrades, so that a device needs no further watch or permission. See docs/design/system-upgrades.md#reboots.
+ * The documents of a reboot task. A reboot uses the same buckets, keys and status document as a system upgrade, so that
+ * a device needs no further watch or permission. See docs/design/system-upgrades.md#reboots.
  *
  * @module
  */
@@ -10,11 +10,14 @@ import { described } from "../core/schema.ts";
 import { type SystemUpgradeAttempt, systemUpgradeAttempt } from "./system_upgrade.ts";
 import { UPDATER_PROTOCOL } from "./updater_protocol.ts";
 
-/** The operation, and the capability that an agent reports if both it and its updater can perform it. */
+/**
+ * The name of the reboot operation. An agent also reports it as a capability, if both it and its updater can perform
+ * reboots.
+ */
 export const REBOOT_V1 = "RebootV1";
 /**
- * The updater's own capability to reboot. It differs from {@link REBOOT_V1}, because older agents pass on whatever
- * their updater reports.
+ * The capability with which the updater says that it can reboot. It differs from {@link REBOOT_V1}, because older
+ * agents report their updater's capabilities as they are, and would then seem to support reboots.
  */
 export const REBOOT_REQUEST = "system-reboot";
 /** Stands for a boot id that could not be read. */
@@ -46,7 +49,7 @@ export function isReboot(document: unknown): boolean {
   return (document as { operation?: unknown } | null | undefined)?.operation === REBOOT_V1;
 }
 
-/** Decodes the intent of either workload. */
+/** Decodes a task's order to one device, which is either a reboot or a system upgrade. */
 export const taskAttempt: Decoder<TaskAttempt> = (value, path) =>
   isReboot(value) ? rebootAttempt(value, path) : systemUpgradeAttempt(value, path);
 

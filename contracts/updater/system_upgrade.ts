@@ -58,7 +58,7 @@ export type SystemUpgradeAttempt = {
   readonly runId: string;
   /** The target device. */
   readonly deviceId: string;
-  /** What to do. */
+  /** The operation to perform. */
   readonly operation: string;
   /** When the plan was made, by the broker's clock. */
   readonly createdAt: string;
@@ -113,7 +113,7 @@ export function isTerminalSystemPhase(phase: SystemUpgradePhase): boolean {
   return phase === "succeeded" || phase === "failed";
 }
 
-/** Reasons of a terminal phase; the list is closed. `docs/troubleshooting/reasons.md` explains them. */
+/** Every reason with which a system upgrade can end. `docs/troubleshooting/reasons.md` explains them. */
 export const SYSTEM_UPGRADE_REASONS = [
   // Succeeded.
   "Upgraded",
@@ -150,10 +150,10 @@ export const SYSTEM_UPGRADE_REASONS = [
   "AuditFailed",
   "RebootRefused",
   "Interrupted",
-  // Every step went well, but without some of the sources.
+  // Every step succeeded, but some apt sources had to be skipped.
   "SourcesSkipped",
   "SourcesUnreachable",
-  // The updater itself.
+  // Problems of the updater itself.
   "LedgerLost",
   "Internal",
 ] as const;
@@ -166,8 +166,9 @@ export function hasOnlySkippedSources(status: Pick<SystemUpgradeStatus, "phase" 
 }
 
 /**
- * Whether an upgrade has skipped only sources that are gone, refuse it or cannot be trusted. Such a canary does not stop
- * its task. An unreachable source is different, because it may give other devices packages that the canary has not tried.
+ * Whether an upgrade's only fault is that it skipped apt sources that are gone, refuse access or cannot be trusted. A
+ * canary with this result does not stop its task. An unreachable source does not qualify, because it may give other
+ * devices packages that the canary has not tried.
  */
 export function isPartialUpgrade({ phase, reason }: Pick<SystemUpgradeStatus, "phase" | "reason">): boolean {
   return phase === "failed" && reason === "SourcesSkipped";
@@ -189,7 +190,7 @@ export const packageGroup: Decoder<PackageGroup> = object({
 export type PackageGroup = {
   /** How many packages there are. */
   readonly count: number;
-  /** The first of them. */
+  /** The first few names. */
   readonly names: string[];
 };
 
@@ -222,13 +223,13 @@ export type SystemUpgradeSummary = {
   readonly withoutSources?: boolean;
   /** Bytes of the archives that were fetched. */
   readonly downloadedBytes?: number;
-  /** The release of the running kernel before the upgrade. */
+  /** The kernel's release before the upgrade. */
   readonly kernelBefore?: string;
-  /** The same after the reboot. */
+  /** The kernel's release after the reboot. */
   readonly kernelAfter?: string;
-  /** The kernel's id of the boot before the upgrade. */
+  /** The boot id before the upgrade. */
   readonly bootIdBefore?: string;
-  /** The same after the reboot. */
+  /** The boot id after the reboot. */
   readonly bootIdAfter?: string;
   /** True while the device boots a copy of its earlier kernel, because the new one may be incomplete. */
   readonly bootFallback?: boolean;
@@ -293,7 +294,7 @@ export type FirstHeartbeat = {
   readonly sequence: number;
   /** The heartbeat's boot. */
   readonly bootId: string;
-  /** By the device's clock, and informational: the operator uses the broker's receive time. */
+  /** When, by the device's clock. The operator uses the broker's receive time instead. */
   readonly at: string;
 };
 
@@ -325,15 +326,15 @@ export const systemUpgradeStatus: Decoder<SystemUpgradeStatus> = object({
 /** The status of a system upgrade. */
 export type SystemUpgradeStatus = {
   readonly schema: number;
-  /** As in the attempt. */
+  /** The attempt's id. */
   readonly attemptId: string;
-  /** As in the attempt. */
+  /** The task run's UID. */
   readonly runId: string;
   /** The device that wrote it. */
   readonly deviceId: string;
   /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
   readonly attemptDigest?: string;
-  /** As in the attempt. */
+  /** The attempt's operation. */
   readonly operation?: string;
   /** The current phase. */
   readonly phase: SystemUpgradePhase;

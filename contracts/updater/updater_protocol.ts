@@ -55,7 +55,10 @@ export const DURABLE_PHASES = [
 /** One of {@link DURABLE_PHASES}. */
 export type DurablePhase = (typeof DURABLE_PHASES)[number];
 
-/** Reason of the transaction left by repairing a corrupt journal. The history of earlier attempts is lost. */
+/**
+ * The reason in the placeholder transaction that a repair writes in place of a corrupt journal. The history of earlier
+ * attempts is then lost.
+ */
 export const JOURNAL_CORRUPT = "JournalCorrupt";
 
 /**
@@ -129,9 +132,9 @@ const upgradeRequest = object({
 export type UpdaterRequest =
   | {
     readonly request: "status";
-    /** Digest of the state that the client has. The response then waits for a change. */
+    /** Digest of the updater's state as the client last saw it. If set, the response waits until the state changes. */
     readonly knownDigest?: string;
-    /** UUID of an attempt that is no longer wanted. If that is still downloading, it ends as `Withdrawn`. */
+    /** UUID of an attempt that is no longer wanted. If the attempt is still downloading, it ends as `Withdrawn`. */
     readonly withdraw?: string;
   }
   | {
@@ -204,11 +207,11 @@ export type TransactionView = {
   readonly attemptDigest: string;
   /** During `activating`, a starting agent must have this version. */
   readonly targetVersion: string;
-  /** The binary of that version. */
+  /** The target version's binary. */
   readonly targetPath: string;
   /** The binary that a rollback restores. */
   readonly previousPath: string;
-  /** What the agent copies into NATS. */
+  /** The upgrade's status, which the agent copies into NATS. */
   readonly status: AgentUpgradeStatus;
 };
 
@@ -234,7 +237,7 @@ export type UpdaterState = {
   readonly updaterVersion: string;
   /** What this updater can do: `https`, `oci`, `AptFullUpgradeV1`, `system-reboot`. */
   readonly capabilities: string[];
-  /** Whether a new attempt of either kind would be refused as busy. */
+  /** Whether a new agent or system upgrade would be refused as busy. */
   readonly busy: boolean;
   /** Whether every new attempt is refused until root repairs the device. */
   readonly quarantined: boolean;
@@ -247,7 +250,7 @@ export type UpdaterState = {
   readonly systemUpgrade?: SystemUpgradeStatus;
   /** The last reboot that this updater process accepted for a task. It is under way unless it has an `error`. */
   readonly reboot?: {
-    /** As in the request. */
+    /** The reboot's attempt id. */
     readonly attemptId: string;
     /** Why it failed. */
     readonly error?: string;
@@ -260,7 +263,7 @@ export type UpdaterState = {
   readonly journalProblem?: string;
   /** Why the installed updater package has not replaced this updater. Blocks nothing. */
   readonly packageProblem?: string;
-  /** Set by `fleet-updater hold`. No attempt of either kind begins while it is in force. */
+  /** Set by `fleet-updater hold`. No upgrade begins while it is in force. */
   readonly hold?: DeviceHold;
   /** The part of the inventory that only root can read; absent for older updaters. */
   readonly inventory?: Inventory;
@@ -278,7 +281,7 @@ export const updaterRefusal: Decoder<UpdaterRefusal> = object({
 export type UpdaterRefusal = {
   /** Why the updater refused. */
   readonly code: UpdaterErrorCode;
-  /** The same in one line, for people. */
+  /** A one-line explanation for people. */
   readonly message: string;
   /** The dotted path of the invalid field. */
   readonly field?: string;
@@ -313,9 +316,12 @@ export type AttemptOutcome = {
 const responseHeader = object({ protocol: integer(1), ok: flag });
 const success = object({
   state: updaterState,
-  /** For `upgrade`: the attempt's outcome. */
+  /** In the response to `upgrade`: the attempt's outcome. */
   outcome: optional(attemptOutcome),
-  /** For `system-upgrade`: the attempt's ledger entry, whether just accepted, in progress or long finished. */
+  /**
+   * In the response to `system-upgrade`: the attempt's status, whether it is just accepted, in progress or long
+   * finished.
+   */
   systemUpgrade: optional(systemUpgradeStatus),
 });
 const failure = object({ error: updaterRefusal });

@@ -171,7 +171,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
         hint: "Separated by commas. site=lab sets a label, and site- removes it.",
         required: true,
         repeats: true,
-        // The command would take any other word for the name of a second device.
+        // Check the format here, because the command would take any other word for the name of a second device.
         format: { pattern: /=|-$/, expected: "LABEL=VALUE or LABEL-" },
       }],
     },

@@ -25,7 +25,10 @@ import { siteAndHostKey, sortedBySiteAndHost } from "../../fleet/devices/familia
 export const DASHBOARD_READ_WAIT_MS = 300;
 /** A read is reused for at least this long, in ms, so that more viewers do not mean more load on NATS. */
 export const DASHBOARD_READ_FRESH_MS = 2_000;
-/** A slow read is reused for this many times its duration, which bounds its share of the CPU. */
+/**
+ * The result of a slow read is reused for this many times as long as the read took. That limits the read's share of the
+ * CPU.
+ */
 export const DASHBOARD_READ_REST_FACTOR = 8;
 /** A read that no page has asked for is dropped after this long, in ms. */
 export const DASHBOARD_READ_KEPT_MS = 60_000;
@@ -44,7 +47,7 @@ interface Entry {
   /** When the value may be read again, on the monotonic clock. Infinite while a read is running. */
   dueAtMs: number;
   usedAtMs: number;
-  /** Resolves when the running read ends, or has kept pages waiting long enough. */
+  /** Resolves when the running read ends, or when pages should stop waiting for it. */
   boundedWait?: Promise<void>;
 }
 
@@ -132,7 +135,10 @@ export class LiveFleet {
   readonly states = new Map<AgentState, number>();
   /** Why resources cannot be decoded, by kind and name. */
   readonly unreadable = new Map<ResourceKind, Map<string, string>>();
-  /** Whether the operator uses another store or namespace than this view. */
+  /**
+   * Whether the operator keeps the fleet's resources in a different store or Kubernetes namespace than the dashboard
+   * reads.
+   */
   isStoreUnused: boolean;
   readonly #log: Logger;
   readonly #definitions: readonly Watch[];
@@ -212,7 +218,8 @@ export class LiveFleet {
         this.isStoreUnused = await this.fleet.checkStoreUnused?.().catch(() => undefined) ?? this.isStoreUnused;
       }
       this.reads.dropUnused();
-      // The read that loads a tally is cached under the resource's UID. Drop the tally once that read is dropped.
+      // Drop the tally of a run's or deployment's device results once no page uses it. The read that loaded it is
+      // cached under the resource's UID, and has then just been dropped.
       for (const tallies of [runTallies, deploymentTallies]) {
         for (const uid of tallies.keys()) if (!this.reads.has(uid)) tallies.delete(uid);
       }

@@ -43,10 +43,16 @@ import { talliedDeployments } from "../../fleet/status/rollout_findings.ts";
 import { reportedRuns } from "../../fleet/status/task_findings.ts";
 import { DASHBOARD_OLD_AFTER_MS, type LiveFleet } from "./live_fleet.ts";
 
-/** In a fleet of up to this many devices, one pass over all statuses is cheaper than asking for each device of a page. */
+/**
+ * Up to this fleet size, reading all deployment statuses at once is cheaper than asking for those of each device on a
+ * page.
+ */
 const ONE_PASS_DEVICES_MAX = 2_000;
 
-/** The fleet's status report. `isComplete` is false while data that could reveal more findings has not been read. */
+/**
+ * The fleet's status report. `isComplete` is false while data that could reveal more problems (findings) is still
+ * unread.
+ */
 export type FindingsReport = StatusReport & { readonly isComplete: boolean };
 
 export class Visit {
@@ -84,7 +90,7 @@ export class Visit {
   async read<T extends object>(key: string, load: (fleet: FleetAccess) => Promise<T>): Promise<T | undefined> {
     const { ageMs, problem, value } = await this.live.reads.get(key, () => load(this.live.fleet));
     const why = problem ?? (value && "problem" in value ? value.problem : undefined);
-    // An outage has its own banner.
+    // Add no note while the dashboard has lost contact with the fleet, because a banner already says so.
     if (why !== undefined && this.live.oldSinceMs === undefined) {
       this.notes.add(`Part of this page is missing or old: ${why}`);
     }
@@ -117,7 +123,7 @@ export class Visit {
   async deviceRows(devices: readonly Device[]): Promise<readonly ResourceRow<Device>[]> {
     const names = devices.map(({ metadata }) => metadata.name);
     const times = await this.read(`seen ${names}`, async (fleet) => {
-      // A longer list would be answered by reading the whole fleet's heartbeats.
+      // Ask in small batches. For a longer list of names, `heartbeatTimes` would read the whole fleet's heartbeats.
       const batches = Map.groupBy(names, (_, index) => Math.floor(index / HEARTBEATS_ONE_BY_ONE_MAX));
       const listings = await Promise.all(batches.values().map((batch) => fleet.heartbeatTimes(batch)));
       return { found: new Map(listings.flatMap(({ found }) => [...found])), problem: listings[0]?.problem };
@@ -243,8 +249,8 @@ export class Visit {
 }
 
 /**
- * Whether a finding can be shown before all devices have been read. The other findings count shares of the fleet, and
- * would raise false alarms.
+ * Whether a problem (a finding) can be shown before all devices have been read. Other findings depend on shares of the
+ * fleet, and would raise false alarms until then.
  */
 function needsNoDevices({ code, subject }: Finding): boolean {
   return code === "OperatorDown" || /^(?:task|deployment|schedule|bucket)\//.test(subject);

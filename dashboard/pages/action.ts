@@ -31,8 +31,9 @@ interface ActionRequest {
 }
 
 /**
- * Identifies the state of a resource that the user confirms. Counts may change after the preview, but another spec,
- * another rollout hold or a pending removal needs a new confirmation.
+ * Returns a stamp of the resource's state, which ties a confirmation to the preview that the user saw. The stamp
+ * ignores counts. It changes with the spec, the rollout hold or a pending removal, and the user must then confirm
+ * again.
  */
 function confirmationStamp(resource: ResourceOf[ResourceKind] | undefined): string {
   if (resource === undefined) return "new";

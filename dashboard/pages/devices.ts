@@ -80,17 +80,17 @@ function deviceColumns(nowMs: number, failed: FailedDeployments): Column<Resourc
   ];
   const withProblems = (reason: Column<ResourceRow<Device>>) => (row: ResourceRow<Device>) => {
     const found = problems(row);
-    // The problems name the unhealthy deployments already.
+    // Leave the deployments out of the column's usual text, because `found` already names the unhealthy ones.
     const own = reason.cell(failed.has(row.metadata.name) ? { ...row, deployments: undefined } : row);
     return found.length === 0 ? own : toned(joined([...found, cellText(own)], "; "), "bad");
   };
-  // With every column, the table would be wider than the page.
+  // Leave out AGE, because with every column the table would be wider than the page.
   const fitting = KINDS.Device.columns(nowMs).filter(({ title }) => title !== "AGE");
   const site = { ...siteColumn((device: Device) => device), isSparse: true };
   return [...fitting, site].map((column): Column<ResourceRow<Device>> => {
     if (column.title === "SEEN") return { ...column, cell: seenCell };
     if (column.title === "REASON") return { ...column, cell: withProblems(column) };
-    // The space lets a line break between two images.
+    // Add a space after each comma, so that a line can break between two images.
     if (column.title === "IMAGES") {
       return {
         ...column,

@@ -81,7 +81,7 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
 
 function logLines(output: string): MarkupContent {
   if (output === "") return remark("No lines.");
-  // The template would show a tab as an escape sequence, and stack traces are indented with tabs.
+  // Use `verbatim` to keep the tabs that indent stack traces. The `h` template would show them as escape sequences.
   const text = verbatim(output.split("\n").map(printableLogLine).join("\n"));
   return h`<div class="log" tabindex="0" role="group" aria-label="Log lines"><pre>${text}</pre></div>`;
 }

@@ -1,5 +1,6 @@
 /**
- * How a release, run or deployment is going: its curve, its failures by reason, and the devices behind each count.
+ * Renders the progress of a release, run or deployment: a chart, the failures by reason, and a list of the devices in
+ * each phase.
  *
  * @module
  */
@@ -179,7 +180,8 @@ async function renderProgress<T extends { readonly deviceId: string }>(
   const findings = await visit.findingsAbout(curve.subject);
   const isCurveShown = curve.endedAt !== undefined || isMoving(curve, nowMs);
   const progress = targets > 0 && (isCurveShown ? panel : foldedPanel)("Progress", waves, curveChart([curve], nowMs));
-  // Fold the failures if there is a finding, because the finding already names the commonest reasons.
+  // Collapse the panel of failures if the page reports a problem (a finding), which already names the commonest
+  // reasons.
   const failures = items.length > 0 &&
     (findings.length > 0 ? foldedPanel : panel)("Failures by reason", trait, h`<ul class="rows reasons">${items}</ul>`);
   const list = devices && await deviceList(visit, devices, findings.flatMap(({ why }) => why));

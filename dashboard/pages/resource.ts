@@ -84,7 +84,7 @@ const EXTRAS: { readonly [K in ResourceKind]: Extras<ResourceOf[K]> } = {
   Device: { progress: upgradePhases },
 };
 
-/** The fields of a description that stand under the heading, and so not among the details. */
+/** The fields of a resource's description that appear under the page's heading, and are left out of its details. */
 const LEAD_FIELDS: Readonly<Record<ResourceKind, readonly string[]>> = {
   AgentRelease: ["Version", "State"],
   FleetDeployment: ["State"],
@@ -138,7 +138,7 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   ];
   const isDetailField = ([field]: Field) => field !== "Name" && !leadFields.includes(field);
   const details = blocks.map((block) => "fields" in block ? { fields: block.fields.filter(isDetailField) } : block);
-  // Fold the advice if there is a finding, because the finding already says what to do.
+  // Collapse the advice if the page reports a problem (a finding), which already says what to do.
   const advice = described && advicePanel(visit, described.advice, findings.length > 0 ? foldedPanel : panel);
   const logs = kind === "Device" && h`<a class="button" href="${logsPath(name)}">Logs</a>`;
   const cards = findings.map((finding) => findingCard(visit, finding));

@@ -54,7 +54,7 @@ export async function runsPage(visit: Visit): Promise<Page> {
   const active = [...view.runs.values()].filter(({ status }) => status?.completedAt === undefined);
   const scheduleOf = new Map(ticks?.map(({ name, run }) => [run, name]));
   const bySchedule = Map.groupBy(ended, ({ name }) => scheduleOf.get(name));
-  // Sorting puts undefined, the runs without a schedule, last.
+  // The runs without a schedule are grouped under undefined, which `sort` puts last.
   const year = [...new Set([...view.schedules.keys(), ...bySchedule.keys()])].sort().map((name) =>
     yearRow(visit, name, bySchedule.get(name) ?? [])
   );
@@ -104,7 +104,7 @@ function yearRow({ live, nowMs }: Visit, name: string | undefined, runs: readonl
   const next = nextRunText(schedule, nowMs);
   const byMonth = Map.groupBy(runs.toReversed(), monthOf);
   const now = new Date(nowMs);
-  // A year touches thirteen calendar months.
+  // The past year spans thirteen calendar months, because it begins and ends within a month.
   const months = Array.from({ length: 13 }, (_, index) => {
     const month = new Date(Date.UTC(now.getUTCFullYear() - 1, now.getUTCMonth() + index)).toISOString().slice(0, 7);
     const all = byMonth.get(month) ?? [];
@@ -114,7 +114,7 @@ function yearRow({ live, nowMs }: Visit, name: string | undefined, runs: readonl
       const label = `${run.name}, ${
         timeText(run.completedAt, nowMs)
       }: ${run.reason}, ${run.succeeded} of ${run.targets}`;
-      // The list below has the same links, so the keyboard skips these.
+      // The Tab key skips the squares (`tabindex`), because the list of runs below has the same links.
       return h`<a class="tile ${tone}" href="${
         endedRunPath(run)
       }" title="${label}" aria-label="${label}" tabindex="-1">${sign}</a>`;

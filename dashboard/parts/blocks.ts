@@ -43,7 +43,7 @@ export function cellText(value: CellValue): string | undefined {
   return typeof value === "string" ? value : value?.text;
 }
 
-/** The buttons at the end of a row. */
+/** Renders the buttons at the end of a table row. */
 type RowControls<Row> = (row: Row) => MarkupContent;
 
 /**
@@ -82,7 +82,7 @@ export function table<Row>(
 export function paginate<Row>(visit: Visit, all: readonly Row[], anchor = "", size = DASHBOARD_ROWS_MAX) {
   const { pathname, searchParams } = visit.url;
   const last = Math.max(1, Math.ceil(all.length / size));
-  // A list can shrink while somebody is on its last page.
+  // Limit the page number, because the list can shrink while somebody is on its last page.
   const page = Math.min(last, Math.max(1, parseInt(visit.query("page") ?? "") || 1));
   const rows = all.slice((page - 1) * size, page * size);
   const step = (to: number, text: string) =>
@@ -151,7 +151,7 @@ export function advicePanel(visit: Visit, advice: readonly Advice[], frame = pan
 }
 
 export function copyable(command: ShellCommand): Markup {
-  // Keeps a narrow screen from breaking an option at its dashes.
+  // Wrap each word in a span, so that a narrow screen does not break an option at its dashes.
   const words = command.split(" ").map((word, index) => h`${index > 0 && " "}<span>${word}</span>`);
   return h`<span class="command"><code>${words}</code>
     <button type="button" data-copy aria-label="Copy ${command}">Copy</button></span>`;
@@ -206,8 +206,8 @@ function isDeletion({ command }: Action): boolean {
 }
 
 /**
- * The first of a resource's actions that its findings advise. Findings also mention how to proceed in spite of
- * failures, and how to delete the resource, but a page must not invite either.
+ * Returns the first offered action that a resource's findings (its reported problems) suggest. It never returns
+ * `proceed` or `delete`: findings mention both, but a page must not encourage either.
  */
 export function advisedAction(
   findings: readonly Finding[],
@@ -258,7 +258,7 @@ function explanation(visit: Visit, finding: Finding): Markup {
   const { actions = [], command, next, subject, urgent, why } = finding;
   const { kind, name, path } = parseSubject(subject);
   const { canAct, live, nowMs, url } = visit;
-  // The subject's own page has its buttons in the heading, and shows its devices and its description.
+  // On the page of the resource that the finding is about, its buttons, devices and description are already shown.
   const isOwnPage = path === url.pathname;
   const resource = kind && live.resources(kind).get(name);
   const suggested = (resource ? actionsFor(kind, resource, nowMs) : [])
@@ -280,7 +280,7 @@ function explanation(visit: Visit, finding: Finding): Markup {
     ${answers.some(Boolean) && h`<p class="controls">${answers}</p>`}`;
 }
 
-/** The page that shows the log that an action reads. A read-only dashboard has no such page. */
+/** Returns the path of the page for the log that a suggested command reads. A read-only dashboard has no such page. */
 function logsPathOf({ canAct }: Visit, action: SuggestedAction | undefined): string | undefined {
   if (!canAct || action?.log === undefined || action.name === undefined) return undefined;
   const { container, host, previous } = action.log;
@@ -303,15 +303,15 @@ function formatCountsAndTimes(text: string): MarkupContent {
   );
 }
 
-/** The page that shows what the finding's command would list. */
+/** Returns the path of the page that shows the devices that a finding is about, if there is such a page. */
 function devicesPath({ code, subject, urgent }: Finding, action: SuggestedAction | undefined): string | undefined {
   const { path = "/devices" } = parseSubject(subject);
   if (code === "DevicesDown" || (code === "SiteDown" && subject === "fleet")) {
     return withQuery(path, { health: "down" });
   }
   if (code === "SiteSilent" || code === "SiteDown") return path;
-  // The silence of the whole fleet is urgent even while intermittent devices still count as excused, so an urgent
-  // finding must not filter by health.
+  // Do not filter an urgent finding's devices by health. The silence of the whole fleet is urgent even while its
+  // intermittent devices are not yet overdue, and the filter would hide those.
   if (code === "DevicesSilent") return withQuery(path, { liveness: "Silent", health: urgent ? undefined : "silent" });
   const isOfDevices = subject === "fleet" && code !== "Unreadable" && DEVICE_PROBLEMS.some((one) => one === code);
   if (isOfDevices) return withQuery(path, { finding: code });

@@ -25,14 +25,17 @@ export type Curve = Omit<Activity, "estimatedEnd" | "commonTrait"> & Partial<Act
   readonly endedAt?: string | undefined;
 };
 
-// Heights in px: the lines of 100% and 0%, and the longest bar of failures below that.
+// In px: the y positions of the 100% and 0% lines, and the height of the longest failure bar, which hangs below them.
 const [TOP, BASE, FAILURES] = [18, 82, 20];
 const HEIGHT = BASE + FAILURES + 4;
 const MINUTE_MS = 60_000;
 const STEPS_MS = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1_440].map((minutes) => minutes * MINUTE_MS);
 const TICKS_MAX = 8;
 
-/** A rollout counts as moving for this long after its latest success, in ms. That spans the soak between most waves. */
+/**
+ * A rollout counts as moving for this long after its latest success, in ms. That covers the trial period between most
+ * waves.
+ */
 const MOVING_FOR_MS = 60 * MINUTE_MS;
 
 /**
@@ -59,7 +62,8 @@ class TimeAxis {
     const firstMs = Math.min(lastMs - MINUTE_MS, ...curves.map(({ startedAt }) => Date.parse(startedAt)));
     const pastMs = Math.min(lastMs - firstMs, pastMaxMs);
     const ahead = curves.flatMap(({ deadline, endedAt, estimatedEnd }) => endedAt ? [] : [deadline, estimatedEnd]);
-    // A distant deadline must not squeeze what has happened into a corner.
+    // Limit how far the axis reaches into the future, so that a distant deadline does not squeeze the past into a
+    // corner.
     const futureMs = Math.min(1.5 * pastMs, Math.max(0, ...ahead.map((at) => at ? Date.parse(at) - lastMs : 0)));
     const leastMs = (pastMs + futureMs) / TICKS_MAX;
     const stepMs = STEPS_MS.find((step) => step >= leastMs) ?? Math.ceil(leastMs / DAY_MS) * DAY_MS;
@@ -128,7 +132,7 @@ function plot(curve: Curve, axis: TimeAxis, nowMs: number): Markup {
   let [line, lastX] = [`M${axis.x(startedAt)} ${BASE}`, axis.x(startedAt)];
   for (const point of [...progress, { at: endedAt ?? nowMs, succeeded }]) {
     const x = Math.min(endX, axis.x(point.at));
-    // A long gap between points was a standstill, not a slow climb.
+    // Draw a long gap between two points as a flat line, because progress stood still during it.
     line += `${x - lastX > 5 ? `H${(x - 1).toFixed(1)}` : ""}L${x} ${y(point.succeeded)}`;
     lastX = x;
   }

@@ -63,7 +63,7 @@ export function time(at: string, nowMs: number): Markup {
 
 const INSTANT = /(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z)/;
 
-/** Rewrites the timestamps in a text that was made for a terminal, as in `9 Jun 2025 03:07`. */
+/** Rewrites the ISO timestamps in a text into the form `9 Jun 2025 03:07`. */
 export function formatTimes(text: string): MarkupContent {
   return text.split(INSTANT).map((part, index) => {
     const atMs = index % 2 === 0 ? NaN : Date.parse(part);
@@ -108,7 +108,7 @@ export function sitePath(site: string): string {
   return withQuery("/devices", { q: `${SITE_LABEL}=${site}` });
 }
 
-/** Takes apart the subject of a finding, such as `release/agent`. */
+/** Splits the subject of a finding, such as `release/agent`, into its kind and name, and adds the path of its page. */
 export function parseSubject(subject: string) {
   const [word = "", name = ""] = subject.split("/");
   const kind = RESOURCE_KINDS.find((known) => KINDS[known].singular === word);

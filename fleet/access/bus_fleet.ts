@@ -68,7 +68,8 @@ export interface FleetOptions {
  * @throws {FleetError} `E_BUS_NO_BUCKET` if the operator has never run
  */
 export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<FleetAccess> {
-  // A task's deadline counts from its creation time, which must not depend on this machine's clock.
+  // Use the NATS server's clock. A task's deadline counts from its creation time, which must not depend on this
+  // machine's clock.
   const nowMs = await brokerClock(bus);
   const { cluster, onMalformed = () => {}, timeoutMs } = options;
   const activeStore = await readActiveStore(bus);
@@ -198,7 +199,7 @@ export function busFleet(
   };
 }
 
-/** If a bucket is missing or forbidden, returns the fallback together with that problem. */
+/** Awaits a read. If its bucket is missing or forbidden, returns `fallback` with the error's text in `problem`. */
 async function orUnavailable<T, F>(reading: Promise<T>, fallback: F): Promise<T | F & { problem: string }> {
   try {
     return await reading;

@@ -21,8 +21,8 @@ import { decodeEntry, type Listing, reportedValue } from "../ports/fleet_access.
  */
 const READS_AT_ONCE = 64;
 /**
- * If there are more different lists than this share of the devices, one snapshot reads all lists. That downloads a few
- * lists twice, but saves a request for each.
+ * If the number of different package lists exceeds this share of the devices, all lists are read in one snapshot. That
+ * downloads a few lists twice, but saves a request for each.
  */
 const SNAPSHOT_ABOVE_SHARE = 0.8;
 

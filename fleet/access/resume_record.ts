@@ -6,7 +6,10 @@
  */
 import type { KvBucket } from "../../lib/bus/port.ts";
 
-/** The key in `task-history`. It contains a dot, because a key without one is read as the record of a task run. */
+/**
+ * The key of the resume record in `task-history`. It contains a dot, because a key without one is read as the record of
+ * a task run.
+ */
 const RESUME_KEY = "restore.resumed";
 
 export async function recordResume(history: KvBucket): Promise<void> {

@@ -16,7 +16,7 @@ import type { DeploymentTargetState } from "./reports.ts";
 import type { Part, StagedDeployment } from "./staged_deployment.ts";
 import type { DeploymentStanding } from "./standing.ts";
 
-/** Counts of one deployment. */
+/** How many devices a deployment targets, and how many of them are in each state. */
 export type DeploymentFigures = Readonly<Record<DeploymentTargetState, number>> & {
   readonly targets: number;
   /** How many of the `pending` devices have not been sent the workload yet. */

@@ -28,9 +28,7 @@ import { awaitedBy, presentIn } from "./start_order.ts";
  */
 export interface Incoming extends SlotPlan {
   readonly wanted: WorkloadContainer;
-  /**
-   * Set if the agent started this container before it was interrupted, and the container still runs or has succeeded.
-   */
+  /** The existing container, if the agent was interrupted after starting it, and it still runs or has succeeded. */
   readonly started: EngineContainer | undefined;
 }
 

@@ -36,7 +36,7 @@ import {
 } from "./plan_slots.ts";
 import { inStartOrder } from "./start_order.ts";
 
-/** Why something is not as desired. */
+/** Why a container or a deployment is not in its desired state. */
 export interface Problem {
   readonly reason: DeploymentReason;
   readonly error: string;
@@ -49,7 +49,7 @@ export interface Problem {
 interface DeploymentPlan {
   /** The deployment's updated record, to be remembered for the next plan. */
   readonly record: DeploymentRecord;
-  /** Identifies the desired content and revision; undefined while they are unknown. */
+  /** A hash of the desired containers and revision number. Undefined while they are unknown. */
   readonly revision: string | undefined;
   /**
    * Whether the deployment has no container yet. Its containers are then created only once all its images are there.

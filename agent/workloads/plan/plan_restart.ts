@@ -1,7 +1,8 @@
 /**
- * Decides which containers a requested restart stops, and which of them it starts again at once. Pure.
+ * Decides which containers a requested restart stops, and which of them it starts again at once. Has no side effects.
  *
- * A restart keeps the container unless it is asked to recreate it, because users may rely on files outside volumes.
+ * A restart keeps each container unless the request asks for a new one, because users may rely on files outside
+ * volumes.
  *
  * @module
  */

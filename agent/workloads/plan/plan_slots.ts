@@ -35,7 +35,7 @@ export type Step =
   }
   | { readonly kind: "create"; readonly name: string }
   | { readonly kind: "rename"; readonly id: string; readonly name: string }
-  /** A null `id` means the container created by an earlier step. */
+  /** Starts a container. A null `id` means the container that an earlier step has created. */
   | { readonly kind: "start"; readonly id: string | null }
   | { readonly kind: "stop"; readonly id: string }
   | { readonly kind: "remove"; readonly id: string };
@@ -212,7 +212,7 @@ function isDone(job: EngineContainer, slot: Slot, current: Workload): boolean {
 }
 
 function planPresent(slot: Slot, record: DeploymentRecord, own: Own): SlotPlan {
-  // A job that has ended does not run again, whatever has happened to its files since.
+  // Do not repair a one-off container (a job) that has ended. It must not run again, even if its files are damaged.
   const repair = hasEnded(own.container, slot.wanted)
     ? []
     : repairSteps(own, slot.wanted, { repairs: own.container.imageId });
@@ -245,7 +245,7 @@ function planUnrecorded(record: DeploymentRecord, aim: Workload | undefined, own
       !facts.lacksImage(slotOf(owner.deviceId, record, aim, next).owner);
   const repair = mayServe ? [] : repairSteps(own, next);
   if (repair.length > 0) return { ...slot, state: STALE, steps: repair };
-  // A container that never ran is not worth starting just before its replacement.
+  // Do not start a container that has never run, because it is about to be replaced.
   const plan = planRunning(slot, record, own);
   return container.phase === "created" ? { ...plan, steps: plan.steps.filter(({ kind }) => kind !== "start") } : plan;
 }

@@ -1,5 +1,5 @@
 /**
- * Decides whether a container may start yet. Pure.
+ * Decides whether a container may start yet. Has no side effects.
  *
  * At boot, Podman would start all containers at once, regardless of their dependencies. So a container with
  * dependencies gets a restart policy that does not start it at boot. The agent starts it instead, even without NATS.

@@ -70,7 +70,7 @@ export class FullLayers {
    */
   async tend({ desired, pendingChanges, upkeep }: PassPlan, options: ApplyOptions): Promise<boolean> {
     const { changes, restarter } = this.#options;
-    // Recreating interrupts the service, so it must keep to the change window too.
+    // Skip changes that have missed their change window, because recreating a container interrupts its service.
     for (const change of pendingChanges.filter((change) => !changes.isTooLate(change, desired))) {
       const full = await this.#findContainersToRecreate(change, upkeep, options);
       if (full.length === 0) continue;

@@ -29,7 +29,10 @@ import { isAwaitedJob } from "../plan/plan_slots.ts";
  * can write to the disk.
  */
 const RETRY_PAUSE = { minMs: 30_000, maxMs: 60 * 60_000 };
-/** How many refreshes in a row must fail before the heartbeat says so. One can fail because the container exits. */
+/**
+ * How many times in a row the refresh of a container's network must fail before the heartbeat reports it. A single
+ * failure may only mean that the container has exited.
+ */
 const REPORTED_FAILURES_MIN = 2;
 
 interface LateDnsOptions {
@@ -52,9 +55,9 @@ interface Check {
   readonly failures: number;
   /** When to try again, on the monotonic clock. Infinity after a success. */
   readonly dueMs: number;
-  /** Why the refresh failed. */
+  /** Why the refresh of the container's network failed. */
   readonly error?: string;
-  /** Whether it failed on a full disk. The next try is then due as soon as the disk has room. */
+  /** Whether the refresh failed because the disk was full. It is then retried as soon as the disk has room. */
   readonly lackedRoom?: boolean;
 }
 
@@ -68,7 +71,7 @@ export class LateDns {
    * The IDs of the containers that were restarted because they had started without DNS. Each is restarted only once.
    */
   #restarted = new Set<string>();
-  /** The device's name servers at the last look. Undefined while no container could be given new ones. */
+  /** The device's name servers when they were last read. Undefined while there is no container to update. */
   #servers: string | undefined;
 
   constructor(options: LateDnsOptions, restarts: Pick<RestartCounts, "ignoreNextStart">, changes: Changes) {
@@ -101,7 +104,10 @@ export class LateDns {
     return false;
   }
 
-  /** Names a running container whose refresh keeps failing in the heartbeat, or clears that report if there is none. */
+  /**
+   * Makes the heartbeat name a running container whose network refresh keeps failing. Clears that report if there is no
+   * such container.
+   */
   #reportFailure(running: readonly EngineContainer[]): void {
     const [problem = null] = running.flatMap(({ id, name }) => {
       const { error, failures = 0 } = this.#checks.get(id) ?? {};
@@ -110,7 +116,7 @@ export class LateDns {
     this.#options.blockers.set("network", problem);
   }
 
-  /** Whether any running container would need new name servers if the device's changed. */
+  /** Whether a change of the device's name servers would have to be passed on to any running container. */
   get isWatching(): boolean {
     return this.#servers !== undefined;
   }

@@ -73,7 +73,7 @@ export function deploymentViews(desiredState: DesiredState, plan: ContainerPlan,
     );
   }
   for (const [deploymentId, alone] of plan.leftAlone) {
-    // A key that is not a deployment ID cannot have a status.
+    // A status is stored under its deployment's UUID, so skip an entry whose key is not a UUID.
     if (desiredState.entries.has(deploymentId) || !accepts(uuid, deploymentId)) continue;
     views.push({ deploymentId, phase: "failed", ...alone, containers: [] });
   }
@@ -240,7 +240,7 @@ function pausedOrBusy(state: string): SlotView {
   return { state: "failed", reason: "ContainerPaused", error: "was paused manually" };
 }
 
-/** The views of a device with Podman disabled: every desired deployment fails with `PodmanDisabled`. */
+/** Builds the statuses for a device with Podman disabled: every desired deployment fails with `PodmanDisabled`. */
 export function viewsWithoutEngine(desiredState: DesiredState): DeploymentView[] {
   return [...desiredState.entries.values()].map((entry) => ({
     ...identityOf(entry),

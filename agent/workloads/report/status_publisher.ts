@@ -147,7 +147,7 @@ export class StatusPublisher {
     const published = this.#published ??= await this.#find(bucket);
     for (const view of views) {
       this.#options.onProgress();
-      // Recorded before the write, because a write that fails may still have been applied.
+      // Count the status as published before writing it, because a write that fails may still have been applied.
       published.add(view.deploymentId);
       await this.#write(bucket, view);
     }
