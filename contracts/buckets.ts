@@ -84,8 +84,8 @@ export interface BucketSpec {
   /** Age at which a value expires, in s; absent for never. */
   readonly maxAgeS?: number;
   /**
-   * Whether the fleet can run without this bucket. If an earlier release configured the NATS server, no login has
-   * permission to use the bucket.
+   * Whether the fleet can run without this bucket. On a NATS server that an earlier release configured, no login has
+   * permission to use an optional bucket.
    */
   readonly optional?: boolean;
   /** Whether read-only logins are denied access to the bucket. */
@@ -312,7 +312,7 @@ export function runKey(runId: string): string {
  * Key in `task-plan` of one chunk of a task run's list of target devices.
  *
  * @param runId UID of the run
- * @param nonce Identifies the planner that wrote the chunk
+ * @param nonce Random id that is new each time the run is planned
  * @param index Zero-based
  */
 export function planChunkKey(runId: string, nonce: string, index: number): string {

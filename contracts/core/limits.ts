@@ -30,11 +30,14 @@ export const ARTIFACT_URL_MAX_CHARS = 2_048;
 /** Free bytes that must remain on the file system of the binaries after an install: room for logs and dpkg. */
 export const INSTALL_RESERVE_BYTES = 64 * MIB;
 /**
- * Size of a block in a block index, which lets a device download only the changed blocks of a binary, in bytes. The
- * size is part of the format, and gives an agent's index 11 KiB.
+ * Size of a block in a block index, in bytes. The index lets a device download only the changed blocks of a binary. The
+ * block size is part of the format; with it, an agent's index takes 11 KiB.
  */
 export const DELTA_BLOCK_BYTES = 32 * KIB;
-/** Smallest binary for which downloading only the changed blocks is worthwhile, in bytes. Script builds are smaller. */
+/**
+ * Smallest saving that is worth the work of reusing local blocks, in bytes. Smaller binaries, such as script builds,
+ * are downloaded whole. Once less than this is missing, the updater may stop searching other binaries for blocks.
+ */
 export const DELTA_MIN_BYTES: number = MIB;
 /** Maximum size of an OCI manifest or index, in bytes; an agent's is about 1 KB. */
 export const OCI_MANIFEST_MAX_BYTES: number = MIB;

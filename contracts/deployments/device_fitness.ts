@@ -2,7 +2,7 @@
  * Decides whether a device can run a workload. The agent, rollouts and previews all use this module, so they cannot
  * disagree.
  *
- * The agent cannot look into `/dev`. So a preview knows which hardware containers may use, but not what is plugged in.
+ * The agent cannot look into `/dev`. So a preview knows which hardware is allowed, but not what is plugged in.
  *
  * @module
  */

@@ -479,12 +479,12 @@ export type DeploymentStatus = {
     readonly pull?: {
       /** Bytes received of the layers that the device lacked. */
       readonly receivedBytes: number;
-      /** The size of the missing layers. Absent if Podman, which cannot resume, downloads them. */
+      /** The size of the missing layers. Absent if Podman downloads them; such a download cannot resume. */
       readonly totalBytes?: number;
     };
     /**
-     * The existing container's image, as the workload names it, or else the image to install. Older agents omit this
-     * and the container's later fields, as does a status that would be too large.
+     * The container's image, as the workload names it. If the container does not exist yet, the image that it will get.
+     * Older agents omit this and the container's later fields, as does a status that would be too large.
      */
     readonly image?: string;
     /** The image's manifest digest, such as `sha256:` and 64 digits, if Podman knows it. */

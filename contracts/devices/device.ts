@@ -153,13 +153,13 @@ export type DeviceInfo = {
   };
   /** What the device says about its machine; absent for older agents. */
   readonly inventory?: Inventory;
-  /** The device's updater. Absent while unreachable. */
+  /** The device's updater. Absent while the agent cannot reach it. */
   readonly updater?: {
     /** The updater's version. */
     readonly version: string;
     /** The supported URL schemes (`https`, `oci`) and operations (`AptFullUpgradeV1`, `RebootV1`). */
     readonly capabilities: string[];
-    /** Why the installed updater package is not running yet. */
+    /** Why the installed updater package has not replaced the running updater. */
     readonly packageProblem?: string;
   };
   /** The agent's support for deployments. Absent for older agents. */
@@ -249,7 +249,7 @@ export type Heartbeat = {
   readonly agentVersion: string;
   /** The kernel's id of the current boot. */
   readonly bootId: string;
-  /** Counts the agent process's heartbeats from 1. */
+  /** The heartbeat's number, which starts at 1 with each agent process. */
   readonly sequence: number;
   /** The device's time, only for diagnosis. */
   readonly at: string;
@@ -288,7 +288,7 @@ export type Heartbeat = {
     /** Takes the place of `tempC` while the machine stays too hot. */
     readonly hotC?: number;
   };
-  /** The upgrade that the device cannot start yet. An agent upgrade takes precedence. */
+  /** The upgrade that the device cannot start yet. If an agent upgrade and a task both wait, the agent upgrade. */
   readonly deferred?: DeferredIntent;
   /** What is blocking the agent, if anything. */
   readonly blocked?: string;

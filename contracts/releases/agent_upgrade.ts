@@ -131,7 +131,7 @@ export type AgentUpgradeAttempt = {
   readonly arch: Architecture;
   /** The binary to install. */
   readonly artifact: AttemptArtifact;
-  /** A digest that identifies the release. The device only repeats it in its status. */
+  /** A digest that identifies the release. The device only repeats it in its status, for the operator. */
   readonly releaseIdentity?: string;
   /** The release's revision. Only the operator reads it. */
   readonly releaseRevision?: number;

@@ -23,7 +23,7 @@ export type OperatorInfo = Decoded<typeof operatorInfo>;
 export const CHANGE_WINDOW_V1 = "ChangeWindowV1";
 
 /**
- * The capability of an operator that delays removing a deployment from devices if the edit also adds a group that has
- * no devices.
+ * The capability of an operator that delays removing a deployment from devices after an edit that adds an empty group
+ * to the deployment.
  */
 export const EMPTY_GROUP_DELAY_V1 = "EmptyGroupDelayV1";

@@ -95,7 +95,7 @@ export type WaveStatus = {
   readonly succeeded?: number;
 };
 
-/** The things that a stalled rollout can be waiting for, in the order in which a status lists them. */
+/** The things that a rollout can be waiting for while it stands still, in the order in which a status lists them. */
 export const AWAITED_REASONS = [
   "CanariesAway",
   "CanariesOffInWindow",
@@ -288,7 +288,10 @@ export type RolloutRecord = {
    * When a person last acknowledged a hold of the rollout. Attempts from before that time no longer count against it.
    */
   readonly proceededAt?: string;
-  /** How many attempts had ended when failures last stopped the rollout. Only earlier operators use this field. */
+  /**
+   * How many attempts had ended when an operator last found too many failures for the rollout to go on. Only earlier
+   * operators use this field.
+   */
   readonly brakedAfter?: number;
   /**
    * Only earlier operators use it: how many of the `brakedAfter` attempts had not failed, and when the latest was

@@ -69,7 +69,7 @@ export type TaskPlanManifest = {
   readonly name: string;
   readonly spec: TaskRunSpec;
   readonly runCreatedAt: string;
-  /** Identifies this plan's chunks. Chunks that another operator wrote for the same run are ignored, and expire. */
+  /** Identifies this plan's chunks. Chunks from other attempts to plan the same run are ignored, and expire. */
   readonly nonce: string;
   readonly operation: string;
   /** How many devices the plan has, canaries included. */

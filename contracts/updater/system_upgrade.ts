@@ -294,7 +294,7 @@ export type FirstHeartbeat = {
   readonly sequence: number;
   /** The heartbeat's boot. */
   readonly bootId: string;
-  /** When, by the device's clock. The operator uses the broker's receive time instead. */
+  /** The heartbeat's time by the device's clock, for information only. The operator uses the broker's receive time. */
   readonly at: string;
 };
 

@@ -263,7 +263,7 @@ export type UpdaterState = {
   readonly journalProblem?: string;
   /** Why the installed updater package has not replaced this updater. Blocks nothing. */
   readonly packageProblem?: string;
-  /** Set by `fleet-updater hold`. No upgrade begins while it is in force. */
+  /** Set by `fleet-updater hold`. No agent upgrade, system upgrade or reboot begins while it is in force. */
   readonly hold?: DeviceHold;
   /** The part of the inventory that only root can read; absent for older updaters. */
   readonly inventory?: Inventory;

@@ -218,8 +218,8 @@ export class LiveFleet {
         this.isStoreUnused = await this.fleet.checkStoreUnused?.().catch(() => undefined) ?? this.isStoreUnused;
       }
       this.reads.dropUnused();
-      // Drop the tally of a run's or deployment's device results once no page uses it. The read that loaded it is
-      // cached under the resource's UID, and has then just been dropped.
+      // Drop the tally of a run's or deployment's device results once no page uses it. A tally is unused when the
+      // read that loaded it, which is cached under the resource's UID, has been dropped.
       for (const tallies of [runTallies, deploymentTallies]) {
         for (const uid of tallies.keys()) if (!this.reads.has(uid)) tallies.delete(uid);
       }

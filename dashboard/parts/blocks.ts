@@ -206,8 +206,8 @@ function isDeletion({ command }: Action): boolean {
 }
 
 /**
- * Returns the first offered action that a resource's findings (its reported problems) suggest. It never returns
- * `proceed` or `delete`: findings mention both, but a page must not encourage either.
+ * Returns the first action that a resource's findings (its reported problems) suggest and that is among `offered`. It
+ * never returns `proceed` or `delete`: findings mention both, but a page must not encourage either.
  */
 export function advisedAction(
   findings: readonly Finding[],
