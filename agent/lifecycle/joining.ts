@@ -104,7 +104,8 @@ export class Joining implements LoginHooks, Disposable {
   /** The length of the last pause between requests to the server, before random jitter was applied. */
   #pauseMs = 0;
   /**
-   * The current pause after a refused login. It ends at the monotonic time `untilMs`, and `problem` gives the reason.
+   * The current pause after a refused login. No login is tried before the monotonic time `untilMs`, and `problem` gives
+   * the reason.
    */
   #quiet = { untilMs: -Infinity, problem: "" };
 

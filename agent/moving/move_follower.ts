@@ -18,7 +18,7 @@ import type { Rereads } from "../reporting/rereads.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
 
 /**
- * The longest wait, counted in polling intervals, when the agent has trouble following the fleet to a new server:
+ * The agent polls NATS for announced server addresses. This is its longest wait after a failure, in polling intervals:
  * - If the new addresses keep failing, the agent waits up to this long between test connections. A test costs forty
  *   times the traffic of a poll.
  * - If the server denies a poll, the agent waits this long, because the server logs each denial.

@@ -147,7 +147,7 @@ export type PullProgress = NonNullable<DeploymentStatus["containers"][number]["p
 
 /**
  * Called when a pull has added an image, even if the pull later failed or was aborted. It can be called more than once
- * per image. Once it resolves, whoever requested the pull is responsible for removing the image.
+ * per image. Once it resolves, whoever requested the pull must remove the image when it is no longer needed.
  */
 export type OnPulled = (id: string, image: string) => Promise<void>;
 

@@ -15,8 +15,9 @@ const METERED_FACTOR = 12;
  */
 const UNSYNCED_MS = 5 * 60_000;
 /**
- * How many reread intervals pass between two rereads of a status document, which normally makes two hours. The agent
- * notices lost data sooner than that, because it rereads its device info document at every interval.
+ * How many reread intervals pass between two rereads of a status document, which normally makes two hours. In between,
+ * the device info document stands in for the statuses: the agent rereads it at every interval, and so notices lost
+ * data.
  */
 const STOOD_IN_FOR_INTERVALS = 4;
 /**

@@ -47,8 +47,9 @@ export type RefusingToken = Decoded<typeof refusingToken>;
 
 const SHAPES = {
   /**
-   * `fleet-operator` has stopped writing, because a backup is being restored or has just been restored. Clients read
-   * this alarm if they lack the permission to ask the NATS server about the restore.
+   * `fleet-operator` has stopped writing, because a backup is being or has been restored. It stays stopped until a user
+   * runs `fleetctl nats resume`. Clients read this alarm if they lack the permission to ask the NATS server about the
+   * restore.
    */
   hold: object({ hold: oneOf(["restoring", "restored"]) }),
   standby: object({ reason: detail, remedy: detail, since: instant }),

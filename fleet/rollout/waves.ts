@@ -38,8 +38,8 @@ import {
 /** Each wave is this many times the size of the previous one. */
 export const WAVE_GROWTH = 10;
 /**
- * The first wave tries this many devices with one label value, such as `model=pi4`, if none of them passes.
- * This many failures are enough to stop the rollout.
+ * How many devices of one kind the first wave tries, if none of them passes. Devices are of one kind if they share a
+ * label value, such as `model=pi4`. This many failures are enough to stop the rollout.
  */
 const TRIES_PER_KIND = BRAKE_FAILURES_MIN;
 
@@ -199,8 +199,8 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
 }
 
 /**
- * Marks each wave's failed, stalled and offline devices as accepted (`excused`), so that they do not block the next
- * wave.
+ * Counts the devices of each wave that have not passed and are no longer trying, such as failed or offline ones. Stores
+ * that number as `excused`, so that they do not block the next wave.
  */
 export function excuseLosses(cohorts: readonly Cohort[], facts: WaveFacts): Cohort[] {
   return cohorts.map((cohort) => ({

@@ -32,8 +32,8 @@ export class StateCounts {
   /** When each offline device that is marked as intermittent (only sometimes connected) becomes overdue. */
   readonly intermittentReturns = new Timeline();
   /**
-   * For each offline device in `silences`, how much later than its neighbours it can be noticed as offline, in ms. For
-   * example, a device on a metered link sends fewer heartbeats, so its silence is noticed later.
+   * For each device in `silences`, how much later than its neighbours it can start to count as silent in an outage, in
+   * ms. For example, a device on a metered link sends fewer heartbeats, so its silence is noticed later.
    */
   readonly silenceLags = new Timeline();
   readonly #states = { up: 0, down: 0, silent: 0, excused: 0 };

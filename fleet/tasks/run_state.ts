@@ -27,7 +27,7 @@ export interface WaveCounts {
   readonly released: number;
   readonly succeeded: number;
   readonly failed: number;
-  /** How many of the failed devices only had to skip some apt sources, and are back online. */
+  /** How many devices count as failed only because their upgrade skipped some apt sources, and are back online. */
   readonly partial: number;
 }
 

@@ -87,9 +87,9 @@ function hasEffect({ newAttempts, workloadsChanged }: FleetImpact): boolean {
 }
 
 /**
- * Returns how each rollout is predicted to start, for display. If no agent or container would change, it sets the
- * counts `returning` and `offline` to 0, because nothing would happen on those devices. For example, a retry is sent to
- * healthy devices too, but does nothing there.
+ * Returns how each rollout is predicted to start, for display. If no agent or container would change, two counts are
+ * set to 0: `returning` (devices that go back to a version that worked for them) and `offline`. For example, a retry is
+ * sent to healthy devices too, but does nothing there.
  */
 export function effectiveStarts(impact: FleetImpact): readonly RolloutStart[] {
   return hasEffect(impact) ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0, offline: 0 }));

@@ -145,8 +145,9 @@ function startOf(
     const target = targets.get(id);
     if (gate === "open" && target?.prior === "unfit" && !members.has(id)) return "unfit";
     if (target?.isOnHold && !paused) return "onHold";
-    // `isOnline` is also false if the operator has not written the device's status yet, for example after an import. So
-    // count a device as offline only if it is also known to have gone silent, or to have run this version successfully.
+    // `isOnline` is also false if the operator has not written the device's status yet, for example after an import.
+    // Such a device could well be online. So count a device as offline only if it is also known to have gone silent, or
+    // to have run this version successfully.
     const isOffline = !target?.isOnline && (target?.silentSinceMs !== undefined || target?.prior === "ranWell");
     if ((gate === "open" || gate === "Queued") && isOffline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";

@@ -105,8 +105,8 @@ export function nameServerEdits(container: Inspected, machineRoot: string): File
   return [...new Set([own, network.resolvConf])].flatMap((path) => {
     const file = readResolvConf(machineRoot + path);
     if (file === undefined || !isStaleBehindPasta(file, device)) return [];
-    // Mount the folder two levels above `resolv.conf` for the script. On bridge networks, that folder also holds the
-    // PID file of Podman's name server, aardvark-dns, which the script must signal.
+    // Mount the folder two levels above `resolv.conf` for the script. For the `resolv.conf` that bridge networks share,
+    // that folder also holds the PID file of Podman's name server, aardvark-dns, which the script must signal.
     const folder = join(path, "../..");
     const settings = { netns: { nsmode: "path", value: network.namespace }, pidns: { nsmode: "host" } };
     return { script: PASTA_SCRIPT, args: [textBehindPasta(device), path.slice(folder.length)], file: folder, settings };

@@ -43,7 +43,7 @@ interface Interruption {
   readonly answeredTries: number;
   /** How long the download has been failing without progress, in ms. A try by Podman restarts the count. */
   readonly outageMs: number;
-  /** How often Podman has been asked to try the download since it last made progress. */
+  /** How many times Podman has been asked to try instead, since the download last made progress. */
   readonly podmanTries: number;
 }
 

@@ -154,8 +154,9 @@ export class ResumingPull {
         await this.#fetchLayers(pull);
       } catch (error) {
         request.signal.throwIfAborted();
-        // Rethrow Podman's errors. After any other error, let Podman try the download. For example, the agent might be
-        // unable to open a port or to write to its folder.
+        // Rethrow an `E_ENGINE_*` error, such as a full disk or a rate limit. Any other fault may be the agent's own,
+        // so let Podman try the download. For example, the agent might be unable to open a port or to write to its
+        // folder.
         if (isFleetError(error) && error.code.startsWith("E_ENGINE_")) throw error;
         await this.#leaveToPodman(pull ?? request, errorText(error));
       }

@@ -70,7 +70,10 @@ export interface ChangeOptions extends ApplyOptions {
   commit(): Promise<void>;
   /** Records that the update was abandoned, so the deployment's old version remains the current one. */
   abandon(outcome: Applied): Promise<void>;
-  /** Plans the steps that make the device's existing containers match each deployment's current version. */
+  /**
+   * Plans the steps that make the device's existing containers match each deployment's version in service, which is the
+   * old version if an update was abandoned.
+   */
   replan(containers: readonly EngineContainer[]): readonly SlotPlan[];
   /** Called when the new containers have started and only have to be verified. */
   readonly onStarted: () => void;

@@ -54,7 +54,7 @@ export class Cleanup {
     // begun since the plan was made.
     if (changes.trials.size > 0) return;
     if (plan.mayPrune) await this.#prune(plan);
-    // Refill the reserved disk space even if pruning has failed or was skipped, as it is throughout a NATS outage.
+    // Refill the reserved disk space even if pruning has failed or was skipped. It is skipped throughout a NATS outage.
     await engine.reserveSpace();
   }
 

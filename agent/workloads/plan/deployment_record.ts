@@ -62,8 +62,8 @@ export function isNamed({ container, owner }: Owned): boolean {
 
 /**
  * Guesses from a container's name whether it is in service. A container with its final name counts as in service. One
- * with a temporary name can count too, because an older agent might have stopped just before renaming it. It counts
- * only if no other container was created for the same container of the spec.
+ * with a temporary name can count too, because an older agent might have stopped just before renaming it. It must then
+ * be the only container on the device for its entry in the spec's list of containers.
  */
 export function seemsInService(one: Owned, { switching }: DeploymentRecord, own: readonly Owned[]): boolean {
   if (isNamed(one)) return true;
