@@ -49,7 +49,8 @@ export interface KeySet extends Iterable<string> {
 export interface Handlers<E extends Entry> {
   /**
    * Returns a copy of the cache's keys, including those that the program has added after its own writes. It is called
-   * as each listing starts, and the keys that the listing omits are reported as vanished. Without it, no key is.
+   * as each listing starts, and the keys that the listing omits are reported as vanished. Without this callback, no key
+   * is reported as vanished.
    */
   readonly cachedKeys?: () => KeySet;
   /**

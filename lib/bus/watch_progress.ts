@@ -106,13 +106,13 @@ export class WatchProgress {
     // Nothing has been written since the last check, which saves the search for the last write under the filter.
     if (last && caughtUpTo && isSameWrite(last, caughtUpTo)) return run.isCurrent && isAtOrPast(last, position);
     const target = (last && !matchesFilter(filter, last.key) ? await bucket.last?.(filter) : last) ?? START;
-    // The watch is already past the write that the server calls its last. So a stale replica has answered, or the
-    // bucket was restored or recreated.
+    // Before this check asked, the watch was already past the write that the server calls its last. So a stale replica
+    // has answered, or the bucket was restored or recreated.
     if (!isAtOrPast(target, position)) return false;
     if (run.isCurrent && !isAtOrPast(run.position, target)) await this.#waitForPosition(run, target);
     if (!run.isCurrent || !isAtOrPast(run.position, target)) return false;
-    // The watch has skipped a revision, perhaps because a later write replaced it. That later write may lie beyond
-    // this round's target, so check again with a newer target.
+    // The watch has skipped a revision, perhaps even the target: the server skips a write that a later one has
+    // replaced. That later write may come after this round's target, but not after the next round's, so check again.
     if (run.firstSkipped <= target.revision) return round < ROUNDS_MAX && await this.#check(round + 1);
     run.caughtUpTo = last ?? START;
     return true;

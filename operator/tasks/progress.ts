@@ -193,7 +193,10 @@ export class RunProgress {
     if (isFirst) this.#cursor[wave] = ids.length;
   }
 
-  /** The canaries that have not succeeded yet, in the planned order. The run's other devices wait for them. */
+  /**
+   * The canaries that the run's other devices still wait for, in the planned order. The wait for a canary ends when it
+   * succeeds, or when its only failure is a system upgrade that skipped some apt sources.
+   */
   get missingCanaries(): string[] {
     return this.#plan.canaries.filter((_, index) =>
       this.#states[index] !== SUCCEEDED && this.#states[index] !== PARTIAL

@@ -105,7 +105,10 @@ export async function installedDigest(
   return await digestFile(fs, path, { maxBytes: ARTIFACT_MAX_BYTES, signal });
 }
 
-/** The SHA-256 and size of an installed binary. Null if the file is missing, or if reading it fails with EIO. */
+/**
+ * Returns an installed binary's SHA-256 and size, like {@link installedDigest}. A file that the disk cannot read (EIO)
+ * counts as missing, so the result is null.
+ */
 export async function readableDigest(
   fs: FileSystem,
   path: string,

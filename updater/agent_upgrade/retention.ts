@@ -14,8 +14,8 @@ import { installedAgents, type InstalledBinary, selectedBinary } from "./binarie
 /** Maximum total size of the installed agent binaries, in bytes. It is enough for five compiled agents. */
 export const AGENTS_MAX_BYTES = 512 * 1_024 * 1_024;
 /**
- * Old agents are deleted while less than this many bytes are free. That is room for an agent release and a system
- * upgrade.
+ * The disk space to keep free, in bytes: room for an agent release and a system upgrade. While less is free, old agents
+ * are deleted, except those that are in use or needed for a rollback.
  */
 export const AGENTS_FREE_MIN_BYTES = 512 * 1_024 * 1_024;
 

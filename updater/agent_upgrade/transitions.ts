@@ -318,8 +318,8 @@ function replacedByRootFailure({ installedBy, path }: Replacement): Failure {
 }
 
 /**
- * Builds the failure for a damaged agent binary. Its class is `environment`, because the disk is at fault and the same
- * version can be installed again.
+ * Builds the failure for a damaged agent binary. The disk is at fault, so its class is `environment`, which allows the
+ * same version to be installed again.
  */
 function damagedFileFailure({ installedBy }: Replacement): Failure {
   const error = `the file of version ${installedBy.attempt.targetVersion} was damaged on the disk`;

@@ -55,8 +55,8 @@ export async function readHold({ clock, fs, log, paths }: HoldContext): Promise<
 }
 
 /**
- * `fleet-updater hold`: blocks upgrades on this device, and returns the exit code. The code is {@link EXIT_ACTIVE} if
- * the hold was set, but an upgrade had already started.
+ * `fleet-updater hold`: keeps the updater from starting upgrades and reboots, and returns the exit code. The code is
+ * {@link EXIT_ACTIVE} if the hold was set, but an upgrade had already started.
  */
 export async function holdCommand(options: DeviceHoldOptions, context: CommandContext): Promise<number> {
   const { clock, fs, paths, print, signal } = context;

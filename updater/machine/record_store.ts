@@ -100,8 +100,8 @@ export class RecordStore<T> {
   }
 
   /**
-   * Replaces the record's file. On a full disk it uses a preallocated reserve slot, unless `spare` is set. In that case
-   * it skips the write and returns false.
+   * Replaces the record's file. On a full disk, it uses a preallocated reserve slot. If the disk is full and `spare` is
+   * set, it saves the slot instead: it skips the write and returns false.
    */
   async #write(path: string, bytes: Uint8Array, spare: boolean): Promise<boolean> {
     try {

@@ -23,7 +23,7 @@ const EMPTY = new Uint8Array(0);
  */
 export async function readNewest(core: BusCore, bucket: BucketName, filter?: string): Promise<BusEntry | null> {
   const { bounds, deviceId } = core.options;
-  // Devices do not read from the cluster's leader. Such a request names its key in the body, where permissions cannot
+  // Devices do not read from the bucket's leader. Such a request names its key in the body, where permissions cannot
   // confine a device to its own keys.
   if (core.clustered && deviceId === undefined && !core.leaderReadsDenied.has(bucket)) {
     try {

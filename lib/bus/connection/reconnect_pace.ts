@@ -25,13 +25,13 @@ export const RECONNECT_SPREAD_PER_DEVICE_MS = 5;
  */
 export const RECONNECT_SPREAD_MAX_MS = 45_000;
 /**
- * How often a device's pause may double while a server accepts connections but stalls. The pause is then 2 to 3 minutes
- * at most.
+ * How many times a device's pause may double while a server accepts connections but stalls. The pause is then 2 to 3
+ * minutes at most.
  */
 const STALLED_DOUBLINGS_MAX = 2;
 /**
- * How often a device's pause may double while no server of a cluster has a leader. The pause then reaches 5 minutes, or
- * up to 17 in a large fleet.
+ * How many times a device's pause may double while no server of a cluster has a leader. The pause then reaches 5
+ * minutes, or up to 17 in a large fleet.
  */
 const SEARCH_DOUBLINGS_MAX = 4;
 

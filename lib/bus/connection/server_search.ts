@@ -60,7 +60,7 @@ export async function watchServer(
       const found = await findWorkingServer(current, client, signal);
       if (found !== null) return found;
     }
-    // Discard the wake-up from requests that failed during the check, so that they do not trigger another one.
+    // Discard the wake-up from requests that failed during the loop above, so that they do not trigger another check.
     await noResponders.pause(0, signal);
   }
   return null;

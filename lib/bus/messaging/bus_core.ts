@@ -34,8 +34,8 @@ export class BusCore {
   /** The current options. {@link setEndpoints} replaces this object. */
   options: ResolvedBusOptions;
   /**
-   * The buckets that this login may not read from the cluster's leader. The set is cleared at each disconnect, since
-   * permissions can change.
+   * The buckets whose leader this login may not read from. The set is cleared at each disconnect, since permissions can
+   * change.
    */
   readonly leaderReadsDenied = new Set<BucketName>();
   readonly #reconnector: Reconnector;

@@ -112,7 +112,7 @@ export function adoptAgent(identity: ProcessIdentity, clock: Clock): AgentProces
 export class AgentRun {
   readonly process: AgentProcess;
   readonly invocationId: string;
-  /** When this run of the agent started, in ms on the monotonic clock. */
+  /** When this updater started or adopted the agent's process, in ms on the monotonic clock. */
   readonly startedMs: number;
   readonly #ready = Promise.withResolvers<void>();
   #isReady: boolean;

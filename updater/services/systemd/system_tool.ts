@@ -23,7 +23,7 @@ export interface ToolRun {
   /** The tool's exit code, or -1 if `end` is not `exit`. */
   readonly exitCode: number;
   readonly stdout: Uint8Array;
-  /** The tool's stderr as one line, for use in messages. */
+  /** One line for use in messages. It is usually the end of the tool's stderr, and otherwise says how the run ended. */
   readonly message: string;
 }
 

@@ -92,7 +92,10 @@ export function bootLayout(partition: BootPartition): BootLayout {
   return { kind: "unknown", why: "the boot partition has neither Raspberry Pi OS's layout nor Debian's" };
 }
 
-/** Pairs the boot partition's kernel and initramfs for each Pi model with their sources, the newest ones in `/boot`. */
+/**
+ * Finds the newest kernel in `/boot` for each Pi model. Pairs that kernel and its initramfs with their names on the
+ * boot partition.
+ */
 function piOsSources(installed: readonly string[]): KnownLayout["sources"] {
   const kernels = installed.filter((name) => name.startsWith("vmlinuz-") && PLAIN_NAME.test(name))
     .toSorted((one, other) => one.localeCompare(other, "en", { numeric: true }));
