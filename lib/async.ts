@@ -1,5 +1,5 @@
 /**
- * Waiting that an `AbortSignal` ends: the building blocks of every long-running loop.
+ * Helpers for waits that an `AbortSignal` can end. Every long-running loop is built on them.
  *
  * @module
  */

@@ -13,7 +13,10 @@ export const WAVE_SIZE_MAX = 1_000;
  * to within about 6%.
  */
 export const CRASHES_MAX = 250;
-/** Most cohorts of one rollout: each architecture and build type, with room for more. */
+/**
+ * Maximum number of cohorts in one rollout. A cohort is the devices of one architecture and, for a release, one build
+ * type. The limit leaves room for more of those.
+ */
 export const COHORTS_MAX = 16;
-/** How many binaries a device's status remembers as having run well. */
+/** Maximum number of earlier agent binaries that a device's status lists as having run successfully. */
 export const GOOD_BINARIES_MAX = 4;

@@ -83,7 +83,7 @@ export type TaskPlanManifest = {
   readonly baselineParts?: number;
   /** When the plan was made, by the broker's clock. */
   readonly createdAt: string;
-  /** The run's creation time plus its deadline, copied into every attempt. */
+  /** The run's creation time plus its deadline, copied into every device's attempt. */
   readonly expiresAt: string;
 };
 

@@ -47,8 +47,8 @@ export const TASK_RUN_IMMUTABLE = {
 } as const;
 
 /**
- * Decodes an empty object and always rejects members: the apt and dpkg policy is compiled into the updater, so an
- * option here would appear to be accepted but have no effect.
+ * Decodes the `systemUpgradeV1` of a spec, which must be an empty object. The apt and dpkg policy is compiled into the
+ * updater, so an option here would appear to be accepted but have no effect.
  */
 export const emptyPolicy: Decoder<Readonly<Record<never, never>>> = (
   value: unknown,
@@ -194,7 +194,7 @@ export type TaskRun = StoredResource<"TaskRun", TaskRunSpec, TaskRunStatus>;
 /** Schema version of plans and history records. */
 export const TASK_PLAN_SCHEMA = 1;
 
-/** Decodes a chunk of a plan: some of its devices, by wave. */
+/** Decodes a chunk of a task run's plan, which lists some of the plan's devices by wave. */
 export const taskPlanChunk: Decoder<TaskPlanChunk> = object({
   schema: integer(1),
   runId: uuid,
@@ -210,7 +210,7 @@ export type TaskPlanChunk = {
   readonly runId: string;
   /** Nonce of the planner that wrote it. */
   readonly nonce: string;
-  /** Zero-based. */
+  /** The chunk's position, from 0. */
   readonly index: number;
   /** Devices that are released first. */
   readonly canaries: string[];
@@ -235,7 +235,7 @@ export function baselineKey(runId: string, nonce: string, index: number): string
   return `${runId}.${nonce}.baseline.${index}`;
 }
 
-/** Decodes the members of a manifest, without cross-field checks. */
+/** Decodes the members of the manifest of a task run's plan, without cross-field checks. */
 export const taskPlanManifestShape = object({
   schema: integer(1),
   runId: uuid,
@@ -274,7 +274,7 @@ export const LEFT_OUT_REASONS = [
   "UpdaterUnavailable",
   /** Its device info is missing or malformed. */
   "NoDeviceInfo",
-  /** Two machines use this device id, and both would act on the intent. */
+  /** Two machines use this device id, and both would carry out the task. */
   "SharedId",
   /** A person has put it on hold. */
   "OnHold",
@@ -302,7 +302,7 @@ export type TaskLeftOut = {
   readonly runId: string;
   /** Nonce of the planner that wrote it. */
   readonly nonce: string;
-  /** Zero-based. */
+  /** The document's position, from 0. */
   readonly index: number;
   /** The number of documents with this nonce. */
   readonly documents: number;
@@ -317,7 +317,10 @@ export type TaskLeftOut = {
 /** Why a run is over: its status reason, or `Deleted` if it was deleted before it ended. */
 export const TASK_HISTORY_REASONS = [...TASK_RUN_REASONS, "Deleted"] as const;
 
-/** Decodes the record of a run that has ended or was deleted. The operator writes it before it withdraws any intent. */
+/**
+ * Decodes the history record of a task run that has ended or was deleted. The operator writes the record before it
+ * withdraws the task from any device.
+ */
 export const taskHistoryRecord = object({
   schema: integer(1),
   runId: uuid,

@@ -33,7 +33,10 @@ import type { UpgradeReason } from "../releases/upgrade_reasons.ts";
 
 /** Maximum size of the journal, in bytes. The updater neither writes nor reads a larger one. */
 export const JOURNAL_MAX_BYTES = 65_536;
-/** How many outcomes the journal remembers, so that a repeated old attempt never runs again. */
+/**
+ * How many outcomes of agent upgrades the journal remembers, so that an old upgrade attempt that is sent again does not
+ * run again.
+ */
 export const JOURNAL_HISTORY_MAX = 64;
 
 /** Version of the journal's body. A reader refuses a newer one. */
@@ -47,7 +50,7 @@ const STEPS = ["none", "stopping", "starting", "restart"] as const;
 
 export type Step = (typeof STEPS)[number];
 
-/** Why an attempt failed. */
+/** Why an agent upgrade failed. */
 export interface Failure<Reason extends string = UpgradeReason> {
   readonly reason: Reason;
   readonly failureClass: FailureClass;
@@ -57,7 +60,7 @@ export interface Failure<Reason extends string = UpgradeReason> {
 
 export interface Transaction {
   readonly attempt: AgentUpgradeAttempt;
-  /** SHA-256 over the canonical JSON of the attempt as received. */
+  /** SHA-256 over the canonical JSON of `attempt`, as the updater received it. */
   readonly digest: string;
   readonly phase: DurablePhase;
   readonly step: Step;
@@ -98,7 +101,7 @@ export interface UpdaterRecord {
   readonly history: readonly AttemptOutcome[];
 }
 
-/** The record of a device that has never upgraded, and so has no journal file. */
+/** The journal's content on a device that has never upgraded its agent, and so has no journal file. */
 export const EMPTY_RECORD: UpdaterRecord = { transaction: null, history: [] };
 
 const failureShape = object({
@@ -143,7 +146,9 @@ function stepFits(phase: DurablePhase, step: Step): boolean {
   return step === "none";
 }
 
-/** Decodes a record and checks its invariants, so that the updater never follows a path it does not manage. */
+/**
+ * Decodes the journal's content and checks its invariants, so that the updater never follows a path it does not manage.
+ */
 export function recordDecoder(paths: Pick<ManagedPaths, "binariesDirectory">): Decoder<UpdaterRecord> {
   return (value, path) => {
     const record = recordShape(value, path);
@@ -164,8 +169,9 @@ export function recordDecoder(paths: Pick<ManagedPaths, "binariesDirectory">): D
 }
 
 /**
- * Like {@link recordDecoder}, for a reader that does not know the updater's root: it may have a copy of the file, or a
- * device's disk mounted elsewhere. The root is taken from the record's own target path.
+ * Decodes the journal's content like {@link recordDecoder}, but takes the updater's root directory from the journal's
+ * own target path. It is for a reader that does not know the root, because it has a copy of the file, or a device's
+ * disk mounted elsewhere.
  */
 export const recordOfAnyRoot: Decoder<UpdaterRecord> = (value, path) => {
   const targetPath = recordShape(value, path).transaction?.targetPath ?? "";
@@ -173,7 +179,9 @@ export const recordOfAnyRoot: Decoder<UpdaterRecord> = (value, path) => {
   return recordDecoder(managedPaths(targetPath.slice(0, rootLength)))(value, path);
 };
 
-/** The phase shown in a status. A rollback is not over until the previous agent has started. */
+/**
+ * Returns the phase that an agent upgrade's status shows. A rollback is not over until the previous agent has started.
+ */
 export function publicPhase({ phase, step }: Pick<Transaction, "phase" | "step">): UpgradePhase {
   switch (phase) {
     case "preparing":
@@ -191,12 +199,12 @@ export function publicPhase({ phase, step }: Pick<Transaction, "phase" | "step">
   }
 }
 
-/** Whether a transaction is in progress, so that another attempt must wait. */
+/** Whether an agent upgrade is in progress, so that the next one must wait. */
 export function isActive({ transaction }: UpdaterRecord): boolean {
   return transaction !== null && !isTerminalPhase(publicPhase(transaction));
 }
 
-/** Whether the device refuses every attempt until root repairs it. */
+/** Whether a rollback has failed, so that the device refuses every upgrade attempt until root repairs it. */
 export function isQuarantined({ transaction }: UpdaterRecord): boolean {
   return transaction?.phase === "rollback-failed";
 }
@@ -213,12 +221,12 @@ export function lastCommit({ earlierCommit, transaction }: UpdaterRecord): Commi
   return { path, sha256, previous: defined({ path: previousPath, sha256: known?.sha256 }) };
 }
 
-/** Whether a switch or rollback is being retried. It may never finish unless root steps in. */
+/** Whether the switch to the new agent, or its rollback, is being retried. It may never finish unless root steps in. */
 export function isRetrying({ phase, detail }: AgentUpgradeStatus): boolean {
   return detail !== undefined && (phase === "stopping" || phase === "starting" || phase === "rolling-back");
 }
 
-/** Whether two records differ only in fields that recovery does not read. */
+/** Whether two versions of the journal differ only in fields that recovery does not read. */
 export function differsOnlyInDetail(before: UpdaterRecord, after: UpdaterRecord): boolean {
   const [was, is] = [before.transaction, after.transaction];
   if (was === null || is === null || before.history !== after.history) return false;
@@ -226,7 +234,7 @@ export function differsOnlyInDetail(before: UpdaterRecord, after: UpdaterRecord)
   return names.every((name) => name === "detail" || name === "updatedAt" || was[name] === is[name]);
 }
 
-/** The public status of a transaction. `journalUnit` is the agent's unit in journald, if it has one. */
+/** Returns the public status of an agent upgrade. `journalUnit` is the agent's unit in journald, if it has one. */
 export function statusOf(now: Transaction, journalUnit?: string): AgentUpgradeStatus {
   const { attempt, finding: failure } = now;
   return defined({

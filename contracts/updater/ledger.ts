@@ -1,7 +1,7 @@
 /**
- * The ledger of system upgrades: the current or last run, and every attempt that has not expired. It alone guarantees
- * that an attempt runs at most once; nothing is inferred from dpkg's state. It has its own reserve, so that an upgrade
- * that fills the disk can still be recorded.
+ * The ledger, in which the updater records the current or last system upgrade, and every upgrade attempt that has not
+ * expired. The ledger alone guarantees that an attempt runs at most once; nothing is inferred from dpkg's state. It has
+ * its own reserve of disk space, so that an upgrade that fills the disk can still be recorded.
  *
  * @module
  */
@@ -29,7 +29,7 @@ import {
   systemUpgradeTransition,
 } from "./system_upgrade.ts";
 
-/** Maximum number of unexpired attempts in the ledger; more runs than this in a week indicate a loop. */
+/** Maximum number of unexpired attempts in the ledger. More system upgrades than this in a week indicate a loop. */
 export const LEDGER_ENTRIES_MAX = 128;
 /** Maximum size of the ledger, in bytes: every entry at its longest, and one status. */
 export const LEDGER_MAX_BYTES = 98_304;
@@ -81,9 +81,9 @@ export function upgradeFailure(reason: FailureReason, error: string, failedComma
 }
 
 /**
- * The failure of a run that has skipped some apt sources and upgraded from the others. Earlier updaters refuse a ledger
- * with a reason that they do not know, so this is stored as a failed refresh, and {@link reasonOfRun} tells the two
- * apart.
+ * Returns the failure to record for a system upgrade that has skipped some apt sources and used the others. It is
+ * stored as a failed refresh, because earlier updaters refuse a ledger with a reason that they do not know.
+ * {@link reasonOfRun} tells it from a real failed refresh.
  */
 export function skippedSourcesFailure(skippedSources: string): UpgradeFailure {
   return upgradeFailure("IndexRefreshFailed", `upgraded without ${skippedSources}`);
@@ -107,7 +107,7 @@ export function reasonOfRun(
 
 export interface LedgerRun {
   readonly attempt: SystemUpgradeAttempt;
-  /** SHA-256 over the canonical JSON of the attempt as received. */
+  /** SHA-256 over the canonical JSON of `attempt`, as the updater received it. */
   readonly digest: string;
   readonly phase: SystemUpgradePhase;
   readonly step: LedgerStep;
@@ -116,25 +116,25 @@ export interface LedgerRun {
   readonly startedAt: string;
   readonly updatedAt: string;
   readonly transitions: readonly SystemUpgradeTransition[];
-  /** Whether the run may have changed packages. */
+  /** Whether the upgrade may have changed packages. */
   readonly touched: boolean;
   /**
    * Whether the upgrade may remove packages. True only if its simulation, which the updater has checked, removed some.
    */
   readonly mayRemove: boolean;
-  /** The apt sources that the run goes on without, each with its problem. */
+  /** The apt sources that the upgrade skips, each with its problem. */
   readonly skippedSources?: string | undefined;
   /** True if one of the skipped sources could not be reached. */
   readonly hasUnreachableSource?: boolean | undefined;
   readonly summary: SystemUpgradeSummary;
-  /** Why the run succeeded. */
+  /** Why the upgrade succeeded. */
   readonly reason?: SystemUpgradeReason;
-  /** Why the run failed. */
+  /** Why the upgrade failed. */
   readonly finding?: UpgradeFailure;
   readonly detail?: string;
 }
 
-/** A finished attempt, which never runs again. */
+/** The ledger's record of a finished system upgrade attempt, which never runs again. */
 export interface LedgerEntry {
   /** The attempt's UUID. */
   readonly attemptId: string;
@@ -228,7 +228,8 @@ export const ledgerDecoder: Decoder<Ledger> = (value, path) => {
     throw decodeError("run.step", `is ${now.step}, which ${now.phase} does not have`);
   }
   const outcome = ledger.entries.some(({ attemptId }) => attemptId === now.attempt.attemptId);
-  // A finished run's entry may have expired, but a run in progress cannot have one.
+  // The ledger's entries record only finished upgrades. A finished upgrade may lack one, because entries expire, but an
+  // upgrade in progress must not have one.
   if (outcome && !isTerminalSystemPhase(now.phase)) {
     throw decodeError("entries", "hold the outcome of the attempt that is still under way");
   }
@@ -239,12 +240,18 @@ export function isUpgrading({ run }: Ledger): boolean {
   return run !== null && !isTerminalSystemPhase(run.phase);
 }
 
-/** The entries that must still be kept. `clockMs` must never decrease, or a forgotten attempt could run again. */
+/**
+ * Returns the ledger entries that have not expired at `clockMs`. That time must never decrease, or a forgotten upgrade
+ * attempt could run again.
+ */
 export function dropExpired(entries: readonly LedgerEntry[], clockMs: number): LedgerEntry[] {
   return entries.filter(({ expiresAt }) => Date.parse(expiresAt) > clockMs);
 }
 
-/** The unit in which a run upgrades packages. `attemptId` must be a validated UUID. */
+/**
+ * Returns the name of the systemd unit in which a system upgrade changes packages. `attemptId` must be a validated
+ * UUID.
+ */
 export function upgradeUnit(attemptId: string): string {
   return `fleet-system-upgrade-${attemptId}.service`;
 }
@@ -273,7 +280,7 @@ export function statusOfRun(run: LedgerRun): SystemUpgradeStatus {
   });
 }
 
-/** The status of an earlier attempt, of which only the entry is left. */
+/** Builds the status of an earlier system upgrade, of which only its entry in the ledger is left. */
 export function statusOfEntry(entry: LedgerEntry, deviceId: string): SystemUpgradeStatus {
   const { attemptId, attemptDigest, phase, reason, startedAt, at } = entry;
   return {

@@ -1,6 +1,7 @@
 /**
- * The documents of a system upgrade: the operator's attempt, and the status that the updater owns and the agent
- * publishes. `docs/reference/wire/documents.md` describes both for other languages.
+ * The documents of a system upgrade: the *attempt*, with which the operator tells one device to upgrade, and the
+ * status, which the updater owns and the agent publishes. `docs/reference/wire/documents.md` describes both for other
+ * languages.
  *
  * @module
  */
@@ -39,7 +40,7 @@ export const SYSTEM_UPGRADE_SCHEMA = 1;
  */
 export const APT_FULL_UPGRADE_V1 = "AptFullUpgradeV1";
 
-/** Decodes the members of an attempt, without cross-field checks. */
+/** Decodes the members of a system upgrade attempt, without cross-field checks. */
 export const systemUpgradeAttemptShape: Decoder<SystemUpgradeAttempt> = object({
   schema: integer(1),
   attemptId: uuid,
@@ -49,7 +50,7 @@ export const systemUpgradeAttemptShape: Decoder<SystemUpgradeAttempt> = object({
   createdAt: instant,
   expiresAt: instant,
 });
-/** An attempt of a system upgrade. */
+/** The operator's order to one device to upgrade its system. */
 export type SystemUpgradeAttempt = {
   readonly schema: number;
   /** The same as `runId`, so that a device runs a task at most once. */
@@ -299,8 +300,8 @@ export type FirstHeartbeat = {
 };
 
 /**
- * Decodes the status of a system upgrade. The updater owns everything except `firstHeartbeat`; the agent creates a
- * status only for an intent that never reached the updater.
+ * Decodes the status of a system upgrade. The updater owns everything except `firstHeartbeat`. The agent creates a
+ * status only for an upgrade that never reached the updater.
  */
 export const systemUpgradeStatus: Decoder<SystemUpgradeStatus> = object({
   schema: integer(1),

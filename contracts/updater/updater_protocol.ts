@@ -43,7 +43,7 @@ import {
 /** Version of the protocol. */
 export const UPDATER_PROTOCOL = 1;
 
-/** Durable phases of a transaction in the journal. */
+/** The phases of an agent upgrade, as the updater's journal records them. */
 export const DURABLE_PHASES = [
   "preparing",
   "activating",
@@ -56,8 +56,8 @@ export const DURABLE_PHASES = [
 export type DurablePhase = (typeof DURABLE_PHASES)[number];
 
 /**
- * The reason in the placeholder transaction that a repair writes in place of a corrupt journal. The history of earlier
- * attempts is then lost.
+ * The reason that a repair records when it replaces a corrupt journal with a placeholder. The history of earlier agent
+ * upgrades is then lost.
  */
 export const JOURNAL_CORRUPT = "JournalCorrupt";
 
@@ -128,7 +128,10 @@ const upgradeRequest = object({
   agentVersion: optional(version),
 });
 
-/** A request. Upgrade requests also carry the attempt as received, because its digest covers the whole document. */
+/**
+ * A request to the updater. A request for an agent or system upgrade has the upgrade's description twice: decoded in
+ * `attempt`, and as received in `document`, because the digest covers the whole document.
+ */
 export type UpdaterRequest =
   | {
     readonly request: "status";
@@ -150,7 +153,7 @@ export type UpdaterRequest =
     readonly document: unknown;
   };
 
-/** Decodes a request, keeping the original attempt document alongside the decoded one. */
+/** Decodes a request to the updater. For an upgrade, it also keeps the request's `attempt` member as received. */
 export const updaterRequest: Decoder<UpdaterRequest> = (value: unknown, path: string): UpdaterRequest => {
   const kind = object({ protocol: integer(1), request: oneOf(REQUESTS) })(value, path);
   if (kind.protocol !== UPDATER_PROTOCOL) {
@@ -180,8 +183,8 @@ function attemptDocument(request: unknown): unknown {
 }
 
 /**
- * Refuses an attempt with a newer schema. Adding members needs no new schema, so a newer schema means that this reader
- * would misread the document.
+ * Refuses an upgrade request whose `attempt` has a newer schema than this updater knows. Adding members needs no new
+ * schema, so a newer one means that the updater would misread the document.
  */
 function checkSchema(schema: number, newest: number): void {
   if (schema > newest) throw decodeError("attempt.schema", `is ${schema}, this updater reads up to ${newest}`);
@@ -277,7 +280,7 @@ export const updaterRefusal: Decoder<UpdaterRefusal> = object({
   failureClass: oneOfOr(FAILURE_CLASSES, "internal"),
   retryable: flag,
 });
-/** A refusal. */
+/** The updater's refusal of a request. */
 export type UpdaterRefusal = {
   /** Why the updater refused. */
   readonly code: UpdaterErrorCode;
@@ -291,7 +294,7 @@ export type UpdaterRefusal = {
   readonly retryable: boolean;
 };
 
-/** Decodes the outcome of an earlier attempt. */
+/** Decodes the outcome of an earlier agent upgrade. */
 export const attemptOutcome: Decoder<AttemptOutcome> = object({
   attemptId: uuid,
   attemptDigest: sha256Hex,
@@ -299,7 +302,7 @@ export const attemptOutcome: Decoder<AttemptOutcome> = object({
   reason: optional(reason),
   at: instant,
 });
-/** The outcome of an earlier attempt. */
+/** The outcome of an earlier agent upgrade. */
 export type AttemptOutcome = {
   /** The attempt's id. */
   readonly attemptId: string;
@@ -326,7 +329,7 @@ const success = object({
 });
 const failure = object({ error: updaterRefusal });
 
-/** A response: the updater's state, plus the attempt's outcome for an upgrade, or a refusal. */
+/** The updater's response: either its state, with the outcome of an upgrade if one was requested, or a refusal. */
 export type UpdaterResponse =
   | {
     readonly ok: true;

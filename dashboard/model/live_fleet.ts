@@ -23,14 +23,16 @@ import { siteAndHostKey, sortedBySiteAndHost } from "../../fleet/devices/familia
 
 /** How long a page waits for a read from NATS before it answers with what it has, in ms. */
 export const DASHBOARD_READ_WAIT_MS = 300;
-/** A read is reused for at least this long, in ms, so that more viewers do not mean more load on NATS. */
+/**
+ * The result of a read from NATS is reused for at least this long, in ms, so that more viewers do not mean more load.
+ */
 export const DASHBOARD_READ_FRESH_MS = 2_000;
 /**
  * The result of a slow read is reused for this many times as long as the read took. That limits the read's share of the
  * CPU.
  */
 export const DASHBOARD_READ_REST_FACTOR = 8;
-/** A read that no page has asked for is dropped after this long, in ms. */
+/** The cached result of a read is dropped once no page has asked for it for this long, in ms. */
 export const DASHBOARD_READ_KEPT_MS = 60_000;
 
 export interface Read<T> {
@@ -101,14 +103,14 @@ export class ReadCache {
     } catch (error) {
       entry.problem = errorText(error);
     }
-    // The delay is capped, because a read may have been slow only while waiting for an outage to end.
+    // Cap the time until the next read, because this one may have been slow only while waiting for an outage to end.
     entry.dueAtMs = this.#clock.monotonicMs() + Math.min(restMs, DASHBOARD_READ_KEPT_MS);
   }
 }
 
 /** How often an open page asks for changes, and the dashboard checks its connection, in ms. */
 export const DASHBOARD_POLL_MS = 3_000;
-/** A page that gets no answer for this long says that it is out of date, in ms. */
+/** How long a page may get no answer before it says that it is out of date, in ms. */
 export const DASHBOARD_OLD_AFTER_MS = 10_000;
 
 /** Initial delay before a failed watch is retried, in ms. */
@@ -133,7 +135,7 @@ export class LiveFleet {
   readonly view = new FleetView();
   readonly reads = new ReadCache(systemClock);
   readonly states = new Map<AgentState, number>();
-  /** Why resources cannot be decoded, by kind and name. */
+  /** The decoding error of each unreadable resource, by kind and name. */
   readonly unreadable = new Map<ResourceKind, Map<string, string>>();
   /**
    * Whether the operator keeps the fleet's resources in a different store or Kubernetes namespace than the dashboard
@@ -198,7 +200,7 @@ export class LiveFleet {
   async run(signal: AbortSignal): Promise<void> {
     using _ = { [Symbol.dispose]: this.fleet.onConnection((connected) => this.#isConnected = connected) };
     const running = [this.#pollAndPrune(signal), ...this.#definitions.map((watch) => watch.run(signal))];
-    // Devices come last, so that releases and runs are on the page while a large fleet loads.
+    // Start watching devices last, so that releases and task runs are on the page while a large fleet loads.
     await Promise.all(this.#definitions.map(({ synced }) => synced));
     await Promise.all([...running, this.#devices.run(signal)]);
   }

@@ -109,12 +109,15 @@ export class Visit {
     return history?.found;
   }
 
-  /** Reads the history records of ended runs, newest first. */
+  /** Reads the history records of ended task runs, newest first. */
   endedRuns(): Promise<readonly TaskHistoryRecord[] | undefined> {
     return this.readHistory("runs", (fleet) => fleet.taskHistory());
   }
 
-  /** Reads the rollout history of the named release or deployment. Without a name, reads that of the whole kind. */
+  /**
+   * Reads the rollout history of the named release or deployment. Without a name, reads the history of every resource
+   * of that kind.
+   */
   rollouts(name?: string, kind: StagedKind = "AgentRelease"): Promise<readonly RolloutHistoryRecord[] | undefined> {
     return this.readHistory(`rollouts ${kind} ${name ?? ""}`, (fleet) => STAGED[kind].rollouts(fleet, name));
   }

@@ -67,7 +67,10 @@ function containerStateOf({ metadata }: Device, failed: FailedDeployments): stri
   return failed.has(metadata.name) ? "failed" : "fine";
 }
 
-/** The columns of `fleetctl get devices`, plus the problems of a device whose agent is up to date. */
+/**
+ * Returns the columns of `fleetctl get devices`. The REASON column also lists a device's problems, even if its agent is
+ * up to date.
+ */
 function deviceColumns(nowMs: number, failed: FailedDeployments): Column<ResourceRow<Device>>[] {
   // Mark metered devices. Otherwise it looks wrong that a device is online after minutes of silence.
   const seenCell = ({ heartbeatAtMs, status }: ResourceRow<Device>) =>

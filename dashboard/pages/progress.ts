@@ -99,8 +99,8 @@ export async function runProgress(visit: Visit, run: TaskRun): Promise<MarkupCon
     visit.loadTally(run),
   ]);
   const activity = runActivity(visit.live.view, run, visit.nowMs);
-  // The history record is preferred, because it also counts devices that never answered, and outlives the devices'
-  // statuses.
+  // Prefer the task run's history record to the live results, because the record also counts devices that never
+  // answered, and outlives the devices' statuses.
   const { progress = activity.progress, reasons = activity.reasons } = history?.find(({ runId }) => runId === uid) ??
     {};
   const curve = { ...activity, progress, reasons, endedAt: status?.completedAt };

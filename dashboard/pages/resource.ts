@@ -57,7 +57,7 @@ import { deploymentProgress, endedRunProgress, releaseProgress, runProgress } fr
 import { workloadText } from "../../fleet/tasks/kind.ts";
 import { familiarName } from "../../fleet/devices/familiar_names.ts";
 
-/** Ended runs per page. */
+/** How many ended task runs one page lists. */
 export const DASHBOARD_RUNS_MAX = 50;
 
 interface Extras<R> {

@@ -1,6 +1,6 @@
 /**
- * The page of the past year's runs. It has a row for each schedule with a square for each run, then totals by month,
- * then the list of runs.
+ * The page of the past year's task runs. It has a row for each schedule with a square for each run, then totals by
+ * month, then the list of runs.
  *
  * @module
  */
@@ -34,7 +34,7 @@ import { DASHBOARD_RUNS_MAX, resourceTable } from "./resource.ts";
 
 type Run = TaskHistoryRecord;
 
-/** Maximum number of squares for each schedule and month, which is enough for a daily schedule. */
+/** Maximum number of squares, one per task run, for each schedule and month. It is enough for a daily schedule. */
 const SQUARES_MAX = 31;
 
 export function runMark({ phase }: Run): [tone: Tone, sign: string] {

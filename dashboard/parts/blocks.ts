@@ -236,8 +236,8 @@ export function findingCard(visit: Visit, original: Finding): Markup {
 }
 
 /**
- * Renders a finding as one line that the reader can expand. The link to the subject is in the expanded part, because a
- * screen reader takes the whole line for a button.
+ * Renders a problem (a finding) as one line that the reader can expand. The link to the affected resource is in the
+ * expanded part, because a screen reader takes the whole line for a button.
  */
 export function foldedFinding(visit: Visit, original: Finding): Markup {
   const finding = withFamiliarNames(original, visit.live.view.devices);
@@ -258,7 +258,8 @@ function explanation(visit: Visit, finding: Finding): Markup {
   const { actions = [], command, next, subject, urgent, why } = finding;
   const { kind, name, path } = parseSubject(subject);
   const { canAct, live, nowMs, url } = visit;
-  // On the page of the resource that the finding is about, its buttons, devices and description are already shown.
+  // A resource's own page already shows its buttons, devices and description, so a problem reported there need not
+  // offer them again.
   const isOwnPage = path === url.pathname;
   const resource = kind && live.resources(kind).get(name);
   const suggested = (resource ? actionsFor(kind, resource, nowMs) : [])
@@ -310,8 +311,8 @@ function devicesPath({ code, subject, urgent }: Finding, action: SuggestedAction
     return withQuery(path, { health: "down" });
   }
   if (code === "SiteSilent" || code === "SiteDown") return path;
-  // Do not filter an urgent finding's devices by health. The silence of the whole fleet is urgent even while its
-  // intermittent devices are not yet overdue, and the filter would hide those.
+  // Filter silent devices by health only if the problem is not urgent. A wholly silent fleet is urgent even before its
+  // intermittent devices are overdue, and the filter would hide those devices.
   if (code === "DevicesSilent") return withQuery(path, { liveness: "Silent", health: urgent ? undefined : "silent" });
   const isOfDevices = subject === "fleet" && code !== "Unreadable" && DEVICE_PROBLEMS.some((one) => one === code);
   if (isOfDevices) return withQuery(path, { finding: code });

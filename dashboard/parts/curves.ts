@@ -19,7 +19,7 @@ import {
 } from "./markup.ts";
 
 export type Curve = Omit<Activity, "estimatedEnd" | "commonTrait"> & Partial<Activity> & {
-  /** The page that the caption links to. Defaults to the page of the curve's subject. */
+  /** The page that the caption links to. Defaults to the page of the resource whose progress the curve shows. */
   readonly path?: string;
   /** When the rollout or run ended. Undefined while it is under way. */
   readonly endedAt?: string | undefined;

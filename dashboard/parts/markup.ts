@@ -108,7 +108,10 @@ export function sitePath(site: string): string {
   return withQuery("/devices", { q: `${SITE_LABEL}=${site}` });
 }
 
-/** Splits the subject of a finding, such as `release/agent`, into its kind and name, and adds the path of its page. */
+/**
+ * Parses the subject of a reported problem (a finding), such as `release/agent`. Returns the subject's kind, its name
+ * and the path of its page.
+ */
 export function parseSubject(subject: string) {
   const [word = "", name = ""] = subject.split("/");
   const kind = RESOURCE_KINDS.find((known) => KINDS[known].singular === word);

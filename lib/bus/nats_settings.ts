@@ -129,11 +129,11 @@ export function natsSecretFiles(settings: NatsSettings, field = "nats"): SecretF
  */
 export type Secret = { readonly file: string } | { readonly value: string };
 
-/** Lets the owner of a login prepare it before each attempt, or skip the attempt. */
+/** Hooks that let the supplier of a login prepare it before each attempt to connect, or skip that attempt. */
 export interface LoginHooks {
   /** Awaited before each connection attempt, within its timeout. @throws {BusConnectError} to skip the attempt */
   beforeLogin(): Promise<void>;
-  /** The server has refused the login. */
+  /** Called when the server has refused the login. */
   onRefusal(): void;
 }
 

@@ -17,7 +17,7 @@ export interface BusEntry {
   readonly key: string;
   /** Empty for a deletion. */
   readonly value: Uint8Array;
-  /** Increases across the whole bucket. */
+  /** The number of this write. It increases across the whole bucket, not per key. */
   readonly revision: number;
   /** When the broker received it, by the broker's clock, in ms since the epoch. */
   readonly receivedAtMs: number;

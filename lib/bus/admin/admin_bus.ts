@@ -81,8 +81,8 @@ export class AdminBus extends NatsBus implements BusAdmin {
       // Leave the heartbeat bucket in memory or on disk, wherever it is now. Both work, and moving it means replacing
       // it, which only an administrator may do.
       if (spec.name === BUCKETS.deviceHeartbeat) want.storage = have.storage;
-      // A crowded bucket is not shrunk, because the server would drop the oldest values to fit a smaller size. The
-      // margin is for writes that are under way.
+      // Do not shrink a bucket that would be nearly full at the smaller size, because the server would drop the oldest
+      // values to fit. The margin is for writes that are under way.
       const maxBytes = bucketMaxBytes(spec, fleetSize);
       if (100 * info.state.bytes >= BUCKET_CROWDED_PERCENT * maxBytes) {
         want.max_bytes = have.max_bytes < 0 ? have.max_bytes : Math.max(have.max_bytes, maxBytes);

@@ -41,7 +41,7 @@ export class NatsBucketSpace implements BucketSpace {
   async keys(bucket: BucketName): Promise<string[]> {
     const keyStart = keySubject(bucket, "").length;
     const keys: string[] = [];
-    // The server answers with at most 100,000 subjects at a time.
+    // Read the keys in pages, because the server answers with at most 100,000 subjects at a time.
     while (true) {
       const request = { subjects_filter: ">", offset: keys.length };
       const info = await this.#core.apiCall(apiSubject("INFO", bucket), request, `list the keys of ${bucket}`);

@@ -31,7 +31,8 @@ export async function moveHeartbeats(core: Pick<BusCore, "apiCall">, storage: St
   const info = await call("INFO", null);
   const config = info.config as { readonly storage: Storage; readonly num_replicas: number };
   if (config.storage === storage) return false;
-  // With one of three servers down, the cluster would delete the bucket, and then refuse to create its three replicas.
+  // Require all servers to work. With one of three down, the cluster would delete the bucket, and then refuse to create
+  // its three replicas.
   const working = 1 +
     replicasIn(info as StreamInfo).filter(({ isCurrent, isOffline }) => isCurrent && !isOffline).length;
   if (working < config.num_replicas) {

@@ -89,7 +89,7 @@ export class NatsServerFacts implements ServerFacts {
     const { isWebSocket, options: { bounds, servers }, serverInfo: info } = this.#core;
     const found = new Map<string, number>();
     if (!isWebSocket && !info?.tls_required && !info?.tls_available) return found;
-    // Devices also fail over to the servers that a cluster announces.
+    // Also check the servers that a cluster announces, because devices fail over to those too.
     const announced = (isWebSocket ? [] : info?.connect_urls ?? []).map((address) => `tls://${address}`);
     await Promise.all([...new Set([...servers, ...announced])].map(async (server) => {
       const until = AbortSignal.any([signal, AbortSignal.timeout(bounds.requestTimeoutMs)]);

@@ -45,7 +45,7 @@ export async function readArchive(
   core.requireConnected(what);
   const subscription = core.connection.subscribe(inbox);
   const messages = subscription[Symbol.asyncIterator]();
-  // Chunks are not sent twice, so a reconnect would leave a gap.
+  // Stop reading at a disconnect. The server sends no chunk twice, so going on after a reconnect would leave a gap.
   const unlisten = core.onStatus(({ kind }) => kind === "disconnected" && subscription.unsubscribe());
   try {
     const request = { deliver_subject: inbox, no_consumers: true, chunk_size: BACKUP_CHUNK_BYTES };

@@ -8,7 +8,7 @@
 export interface Delivery {
   /** Revision in the bucket. */
   readonly streamSequence: number;
-  /** Counts from 1 within the consumer; a gap is a lost message. */
+  /** The message's number within the consumer, from 1. A gap means that a message was lost. */
   readonly consumerSequence: number;
   /** When the server stored the message, in ms since the epoch. */
   readonly storedAtMs: number;

@@ -36,7 +36,10 @@ export class DeviceWatch {
   readonly #core: BusCore;
   readonly #source: DeviceWatchSource;
   readonly #follower: NoticeFollower;
-  /** Controls the current listing and the changes that follow it. Aborting it starts a new listing. */
+  /**
+   * Controls the current read of all keys (the listing) and the watch for changes after it. Aborting it starts a new
+   * listing.
+   */
   #round = new AbortController();
   #isDenied = false;
   /** Whether the bucket announces its writes to devices. This is checked after each listing by a consumer. */
@@ -57,7 +60,7 @@ export class DeviceWatch {
     const core = this.#core;
     const ended = AbortSignal.any([signal, core.closing]);
     if (ended.aborted) return;
-    // Subscribed before the listing, so that no write is missed between the listing and the subscription.
+    // Subscribe to the notices of writes before listing the keys, so that no write in between is missed.
     using _notices = new LastingSubscription(core, {
       subject: noticeSubject(this.#source.bucket, this.#source.filter),
       onMessage: (message) => this.#onNotice(message),
@@ -105,7 +108,10 @@ export class DeviceWatch {
     for await (const entry of this.#follower.followChanges(round.signal, mayLag)) yield { kind: "entry", entry };
   }
 
-  /** Repeats the last listing from memory if the keys are unchanged. Returns null if a consumer must list them. */
+  /**
+   * Returns the last list of the device's keys from memory if they are unchanged. Returns null if a consumer must list
+   * them.
+   */
   async #repeatListing(signal: AbortSignal): Promise<BusEntry[] | null> {
     const { backoff, bounds } = this.#core.options;
     const retries = new Backoff(systemClock, { ...backoff, minMs: bounds.requestTimeoutMs });
@@ -125,7 +131,7 @@ export class DeviceWatch {
     return null;
   }
 
-  /** Watches with a consumer, until `round` aborts or the bucket is found to send notices. */
+  /** Watches the keys with a consumer, until `round` aborts or the bucket turns out to announce its writes. */
   async *#consume(round: AbortController): AsyncGenerator<WatchEvent, void, undefined> {
     const consuming = new AbortController();
     using _ = onAbort(round.signal, () => consuming.abort());
@@ -165,7 +171,10 @@ export class DeviceWatch {
     }
   }
 
-  /** The time until the next reread. It has jitter, so that devices that connected together do not read together. */
+  /**
+   * Returns the time until the next periodic read of the keys. It has jitter, so that devices that connected together
+   * do not read together.
+   */
   #rereadMs(quietRereads: number): number {
     const { backoff, bounds, isMetered } = this.#core.options;
     const { atRest, first, metered } = REREAD_HEARTBEATS;

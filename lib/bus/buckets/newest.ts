@@ -73,7 +73,7 @@ async function readFromLeader(
     throw busError("E_BUS_REJECTED", `Cannot ${what}: the answer has no message`);
   }
   const deleted = Buffer.from(hdrs, "base64").includes(`\r\n${OPERATION_HEADER}:`);
-  // Copied, because a small buffer is a view that pins a shared pool.
+  // Copy the bytes, because a small `Buffer` is a view into a shared pool, and would keep the whole pool in memory.
   const value = deleted ? EMPTY : new Uint8Array(Buffer.from(data, "base64"));
   return { key: keyOf(bucket, subject), value, revision: seq, receivedAtMs: parseTime(time, what), deleted };
 }

@@ -71,9 +71,9 @@ export class NoticeFollower {
   readonly #awaited = new Map<string, AwaitedWrite>();
   /** The last write of each key that has been yielded since the listing. */
   readonly #yielded = new Map<string, Position>();
-  /** The position of the listing's last write. */
+  /** The position of the last write in the listing (the read of all keys). */
   #listingEnd = START;
-  /** The listing in revision order, or null if it has too many keys. */
+  /** The newest entry of each listed key, in revision order. Null if there are too many keys. */
   #listing: Map<string, BusEntry> | null = null;
   #quietRereads = 0;
 
@@ -82,7 +82,10 @@ export class NoticeFollower {
     this.#wakeUp = new WakeUp(options.clock);
   }
 
-  /** Starts a new listing. Pending notices are kept, because the listing may come from a replica that lags. */
+  /**
+   * Prepares for a new read of all keys. Announced writes that are still unread are kept, because that read may come
+   * from a replica that lags.
+   */
   beginListing(): void {
     this.#listingEnd = START;
     this.#listing = new Map();
@@ -194,7 +197,8 @@ export class NoticeFollower {
     const known = this.#knownPosition(keys);
     const { revision, receivedAtMs } = entry ?? START;
     const isWildcard = /[*>]/.test(keys);
-    // The newest write under a wildcard says nothing about the writes before it, whose notices may have been lost.
+    // List all keys again, because the newest write under a wildcard says nothing about the writes before it, whose
+    // notices may have been lost.
     if (isWildcard && this.#yielded.size > 0) return true;
     if (revision > known.revision) return isWildcard;
     const isRecreated = receivedAtMs > known.receivedAtMs;

@@ -177,7 +177,7 @@ export class PushReader {
     });
     this.#created = true;
     if (this.#done) throw busError("E_BUS_UNREACHABLE", `Cannot ${what}: the connection was lost`);
-    // An empty bucket delivers nothing that would trigger the check whether the reader has caught up.
+    // With nothing to deliver, no message will trigger the check whether the reader has caught up, so trigger it here.
     if (answer?.num_pending === 0 && this.#consumerSequence === 0) this.#caughtUp.onIdle();
     this.#sawMessage = true;
     this.#heartbeatTimer = setInterval(() => void this.#checkSilence(), heartbeatMs);

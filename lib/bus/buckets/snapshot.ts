@@ -87,7 +87,8 @@ export async function readSnapshot(
     await done.promise;
     return { entries, lastRevision };
   } catch (error) {
-    // Entries can arrive, and the connection can drop, before the server confirms the consumer.
+    // Once an entry has arrived, any failure means an incomplete snapshot. That includes a failure to open the reader,
+    // because entries can arrive, and the connection can drop, before the server confirms the consumer.
     if (received === 0 || isFleetError(error, "E_BUS_SNAPSHOT_INCOMPLETE")) throw error;
     throw busError("E_BUS_SNAPSHOT_INCOMPLETE", `Cannot ${what}: ${errorText(error)}`, error);
   } finally {

@@ -17,7 +17,7 @@ import { leaveIfCutOff } from "../connection/server_search.ts";
 /** A failed attempt to connect, as shown in the service's status line and in the log. */
 export interface FailedAttempt {
   readonly error: BusConnectError;
-  /** Counts from 1. */
+  /** The number of this attempt to connect, from 1. */
   readonly attempt: number;
   /** The pause before the next attempt. Null after the last attempt. */
   readonly retryInMs: number | null;
@@ -64,7 +64,8 @@ export async function connectBusWithin(options: BusOptions, window: ConnectWindo
     } catch (error) {
       if (!(error instanceof BusConnectError)) throw error;
       const leftMs = endMs - clock.monotonicMs();
-      // An attempt that was cut short only reports a timeout. The error before it, such as a refused login, says more.
+      // If the deadline cut this attempt short, its error is only a timeout. Report the previous error instead, such as
+      // a refused login, which says more.
       reported = leftMs <= 0 && !isLast ? reported ?? error : error;
       if (leftMs <= 0 || isLast) {
         onAttempt?.({ error: reported, attempt, retryInMs: null });

@@ -30,11 +30,11 @@ interface AttemptOptions {
   readonly authenticate: Authenticator;
   readonly timeoutMs: number;
   /**
-   * Gives each step the whole timeout. Aborting an attempt that is making progress would waste the handshake that a
-   * slow link or an overloaded server has just completed.
+   * Whether each step of connecting gets the whole timeout. Aborting an attempt that is making progress would waste the
+   * handshake that a slow link or an overloaded server has just completed.
    */
   readonly isTimeoutPerStep?: boolean;
-  /** A server not to connect to. The attempt fails if the greeting has this id. */
+  /** The id of a server to avoid. Connecting fails if the server's greeting has this id. */
   readonly avoidedServerId?: string | undefined;
   readonly signal: AbortSignal | undefined;
 }

@@ -17,7 +17,7 @@ const GRACE_SHARE = 1 / 20;
 export interface PingedLink {
   /** When the server last showed a sign of life, by the monotonic clock. */
   heardAtMs(): number;
-  /** Resolves at the server's reply, or when the connection ends. */
+  /** Sends a ping. Resolves at the server's reply, or when the connection ends. */
   ping(): Promise<void>;
 }
 

@@ -116,7 +116,7 @@ export class Connection implements LoggedIn {
     return this.#isDevice ? Math.max(heardAtMs, uploadsUntilMs) : heardAtMs;
   }
 
-  /** Resolves at the server's reply, or when the connection ends. */
+  /** Sends a ping. Resolves at the server's reply, or when the connection ends. */
   async ping(): Promise<void> {
     await this.call(() => this.flush()).catch(() => {});
   }

@@ -49,7 +49,7 @@ export class Keepalive {
   /** How long each of the last connections had been silent when it ended. */
   #silencesMs: number[] = [];
   #idleTimeoutMs = Infinity;
-  /** When the first request after the server's last sign of life was sent, on a metered link. */
+  /** On a metered link, when the client sent its first request since it last heard from the server. */
   #askedAtMs = -Infinity;
 
   constructor(link: KeptLink, bounds: PingBounds, clock: Clock) {
@@ -59,7 +59,7 @@ export class Keepalive {
     this.#wakeUp = new WakeUp(clock);
   }
 
-  /** The silence after which a link is dropped at the latest, whether it is metered or not. */
+  /** The longest time that any link, metered or not, may be silent before it is dropped. */
   get longestSilenceMs(): number {
     return METERED_QUIET_INTERVALS * this.#bounds.pingIntervalMs + this.#answerMs();
   }

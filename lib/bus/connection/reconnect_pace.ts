@@ -77,15 +77,18 @@ export class ReconnectPace {
     this.#unacknowledged = 0;
   }
 
-  /** Counts a heartbeat whose revision the device does not learn. */
+  /**
+   * Counts a heartbeat that was sent without asking for an acknowledgement. The device does not learn such a
+   * heartbeat's revision.
+   */
   onUnacknowledged(): void {
     this.#unacknowledged++;
   }
 
   /**
-   * Whether a connection has lasted long enough to show that its route works, which a login alone does not. The
-   * threshold is the longest backoff: reconnecting at once after that long dials no more often than retrying during an
-   * outage.
+   * Whether a connection has lasted long enough to show that its route (direct or WebSocket) works. A login alone does
+   * not show that. The threshold is the longest backoff, so that a client that then reconnects at once dials no more
+   * often than during an outage.
    */
   isGood(workedForMs: number): boolean {
     return workedForMs >= this.#options.backoff.maxMs;
@@ -139,8 +142,8 @@ export class ReconnectPace {
       // which concerns this device alone.
       return Math.max(usualMs, cause === "expired" ? 0 : backoff.random() * spreadMs);
     }
-    // After each round of the servers, wait for the whole time over which the fleet spreads its reconnects. The devices
-    // thus stay staggered, and arrive evenly whenever the server returns.
+    // Each time that all servers have been tried, wait for the whole time over which the fleet spreads its reconnects.
+    // The devices thus stay staggered, and arrive evenly whenever the server returns.
     const keepsPlace = cause !== "refused" && this.#pauses % servers === 0;
     return Math.max(this.retryMs(cause), keepsPlace ? spreadMs : 0);
   }

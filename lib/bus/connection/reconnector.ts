@@ -31,7 +31,9 @@ export interface FirstConnection {
 }
 
 interface Owner {
-  /** The options are read again for each attempt, because the servers and CAs can change. */
+  /**
+   * The connection options. They are read again for each attempt to connect, because the servers and CAs can change.
+   */
   readonly options: ResolvedBusOptions;
   emit(status: BusStatus): void;
 }

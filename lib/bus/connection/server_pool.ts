@@ -1,7 +1,7 @@
 /**
- * The servers that a program may dial, and which comes next. A site may block one route for good, and an attempt on it
- * can cost a whole timeout, so the route that worked last comes first. A device that has switched to WebSocket
- * during an outage therefore stays there until that route fails.
+ * The servers that a program may dial, and which comes next. A server is reached by one of two routes: its own port or
+ * WebSocket. A site may block one route for good, and trying it can cost a whole timeout, so the route that worked last
+ * comes first. A device that has switched to WebSocket during an outage therefore stays there until that route fails.
  *
  * @module
  */
@@ -24,7 +24,7 @@ export class ServerPool {
   #announced: readonly PoolServer[] = [];
   /** The number of attempts on each server since it last worked, by URL. */
   #attempts = new Map<string, number>();
-  /** The URLs tried in this round. */
+  /** The URLs already dialed in the current pass through all servers. */
   readonly #tried = new Set<string>();
 
   /** @param random Source of randomness in [0, 1) */
@@ -61,8 +61,9 @@ export class ServerPool {
   }
 
   /**
-   * Picks the next server to dial. Each round tries every server once. Within a route, servers that keep failing come
-   * last. Ties are broken at random, to spread a fleet over a cluster.
+   * Picks the next server to dial. Each pass through the pool tries every server once. Among servers with the same
+   * route (direct or WebSocket), those that keep failing come last. Ties are broken at random, to spread a fleet over a
+   * cluster.
    */
   next(): PoolServer {
     const servers = this.#servers();
@@ -80,8 +81,9 @@ export class ServerPool {
   }
 
   /**
-   * Starts a new round when the client leaves a server that it has used. A login alone starts no round, so a route that
-   * ends every connection soon after its login is followed by the next route.
+   * Starts a new pass through all servers, when the client leaves a server that it has used. A login alone starts no
+   * new pass. So if a route (direct or WebSocket) ends every connection soon after its login, the client moves on to
+   * the other route.
    */
   startRound({ url }: PoolServer): void {
     this.#tried.clear();

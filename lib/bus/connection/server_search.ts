@@ -21,7 +21,9 @@ import type { ServerPool } from "./server_pool.ts";
 const CHECKS_PER_WAIT = 4;
 
 interface Client {
-  /** The options are read again for each attempt, because the servers and CAs can change. */
+  /**
+   * The connection options. They are read again for each attempt to connect, because the servers and CAs can change.
+   */
   readonly options: ResolvedBusOptions;
   readonly pool: ServerPool;
   readonly authenticate: Authenticator;

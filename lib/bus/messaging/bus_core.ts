@@ -24,7 +24,7 @@ interface BusRequest extends OutgoingRequest {
   readonly what: string;
   /** Whether the request is a write. A write that gets no answer has an unknown outcome. */
   readonly isWrite?: boolean;
-  /** The server's time to answer, which a slow link prolongs. Default: the request timeout of the bounds. */
+  /** How long the server may take to answer. A slow link prolongs the wait. Defaults to `bounds.requestTimeoutMs`. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -137,8 +137,8 @@ export class BusCore {
   }
 
   /**
-   * Makes a call of the NATS packages. Nothing is sent while disconnected, so the outcome is known. A lost connection
-   * fails the call at once.
+   * Calls a function of the NATS packages. While disconnected it sends nothing, so the caller knows that the call had
+   * no effect. A lost connection fails the call at once.
    *
    * @throws {FleetError} one of the codes listed in `port.ts`
    */
@@ -165,7 +165,7 @@ export class BusCore {
     }
   }
 
-  /** Sends a ping without waiting for the reply, which shows the keepalive that the link is alive. */
+  /** Sends a ping and returns at once. When the reply arrives, the keepalive counts it as a sign of life. */
   ping(): void {
     this.#reconnector.keepalive.expectAnswer();
     void this.#reconnector.connection.ping();

@@ -32,7 +32,7 @@ export async function serveRequests(core: BusCore, service: Service, signal: Abo
       onRequest({ data, reply, header: (name) => headers?.get(name) ?? "", respond });
     },
   });
-  // If the connection is lost, the next one subscribes again.
+  // Ignore a failed flush. If the connection was lost, the subscription is made again on the next connection.
   await core.flush(requestTimeoutMs).catch(() => {});
   if (!subscription.isDenied && !core.closing.aborted) onSubscribed?.();
   const cause = await Promise.race([aborted(AbortSignal.any([signal, core.closing])), denied.promise]);
