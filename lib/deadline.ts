@@ -1,5 +1,5 @@
 /**
- * The clock port, deadlines and backoff.
+ * The `Clock` interface, deadlines, and delays between retries.
  *
  * @module
  */
@@ -8,7 +8,10 @@ import { type FailureClass, FleetError } from "../contracts/core/errors.ts";
 /** Longest single timer, in ms: the runtime fires immediately if the delay exceeds 31 bits. */
 export const TIMER_MAX_MS = 2_147_483_647;
 
-/** Time. Intervals are measured by {@link Clock.monotonicMs} only: the wall clock of a device may jump by years. */
+/**
+ * A source of time. Measure intervals only with {@link Clock.monotonicMs}, because a device's wall clock may jump by
+ * years.
+ */
 export interface Clock {
   /** Wall clock, in ms since the epoch. */
   nowMs(): number;
@@ -185,9 +188,9 @@ export async function withDeadline<T>(
 
 /** Options of {@link backoffMs}. */
 export interface BackoffOptions {
-  /** Ceiling of the first pause, in ms. */
+  /** The upper limit of the delay before the first retry, in ms. */
   readonly minMs: number;
-  /** Ceiling of every later pause, in ms. */
+  /** The upper limit of the delay before any later retry, in ms. */
   readonly maxMs: number;
   /** Source of randomness in [0, 1). Default `Math.random`. */
   readonly random?: () => number;

@@ -9,13 +9,16 @@ export function compareDebianVersions(one: string, other: string): number {
   return compareLists(partsOf(one), partsOf(other), comparePart);
 }
 
-/** The epoch, the upstream version and the revision. A missing part is empty, which equals 0. */
+/** Splits a version into its epoch, upstream version and revision. A missing part is empty, which compares as 0. */
 function partsOf(version: string): string[] {
   const [, epoch = "", upstream = "", revision = ""] = /^(?:(\d+):)?(.*?)(?:-([^-]*))?$/s.exec(version) ?? [];
   return [epoch, upstream, revision];
 }
 
-/** Compares the alternating runs of non-digits and digits. The first run has no digits, and may be empty. */
+/**
+ * Compares one part of two versions, split into alternating groups of non-digits and digits. The first group has no
+ * digits, and may be empty.
+ */
 function comparePart(one: string, other: string): number {
   return compareLists(one.split(/(\d+)/), other.split(/(\d+)/), (left, right, index) => {
     if (index % 2 === 1) return Number(BigInt(left) - BigInt(right));
@@ -23,14 +26,16 @@ function comparePart(one: string, other: string): number {
   });
 }
 
-/** A tilde sorts first, then the end of the run, then letters, then everything else. */
+/**
+ * Returns a character's sort rank. A tilde sorts first, then the end of the text, then letters, then everything else.
+ */
 function rankOf(character: string): number {
   if (character === "~") return -1;
   if (character === "") return 0;
   return character.charCodeAt(0) + (/[A-Za-z]/.test(character) ? 0 : 256);
 }
 
-/** The first difference between two lists. The shorter list is padded with empty texts. */
+/** Compares two lists by the first items that differ. The shorter list is padded with empty strings. */
 function compareLists(
   one: readonly string[],
   other: readonly string[],

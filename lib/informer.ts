@@ -17,7 +17,10 @@ export interface Entry {
   readonly deleted: boolean;
 }
 
-/** A watch yields every entry, `current`, then changes. After `restarted` it does the same again. */
+/**
+ * An event of a watch. A watch yields every existing entry, then `current`, and then each change. After `restarted`,
+ * that sequence begins again.
+ */
 export type SourceEvent<E extends Entry> =
   | { readonly kind: "entry"; readonly entry: E | { readonly key: string; readonly deleted: true } }
   | { readonly kind: "restarted" }
@@ -60,7 +63,9 @@ export interface Handlers<E extends Entry> {
   readonly onPut: (entry: E) => void;
   /** Called for each deleted or vanished key, even one that is not in the cache. */
   readonly onDelete?: (key: string, how: Deletion) => void;
-  /** A listing is complete, and its vanished keys have been reported. */
+  /**
+   * Called when a listing of all keys is complete, after the cached keys that it omits have been reported as vanished.
+   */
   readonly onCurrent?: () => void;
 }
 

@@ -12,7 +12,10 @@ import { humanLine, jsonLine, LOG_FIELD_MAX_CHARS, sanitizeFields } from "./log_
 import { withoutUrlSecrets } from "./printable.ts";
 import { IS_DENO } from "./runtime.ts";
 
-/** Default number of log states tracked to suppress repeats; the least recently seen is evicted first. */
+/**
+ * How many keys {@link Logger.state} remembers by default, to suppress repeated lines. The least recently seen key is
+ * evicted first.
+ */
 export const LOG_STATES_MAX = 256;
 
 /** Levels, from least to most severe. */

@@ -11,9 +11,7 @@ import { printable, REDACTED, withControlsEscaped, withoutUrlSecrets } from "./p
 
 /** Maximum length of one log field, in characters. */
 export const LOG_FIELD_MAX_CHARS = 2_048;
-/**
- * Maximum number of fields per log line: with the field limit it keeps a line below 66 KiB, whatever was thrown at it.
- */
+/** Maximum number of fields per log line. With the limit on a field's length, it keeps any line below 66 KiB. */
 export const LOG_FIELDS_MAX = 32;
 /** Maximum number of nested values visited in one log field, so that a huge object costs no more than a small one. */
 export const LOG_FIELD_NODES_MAX = 256;

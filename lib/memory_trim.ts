@@ -9,10 +9,16 @@
 import { pause } from "./async.ts";
 import type { Clock } from "./deadline.ts";
 
-/** A Deno that starts with this variable collects its garbage and trims its allocator at each SIGUSR2. */
+/**
+ * The environment variable that makes Deno collect its garbage and trim its allocator at each SIGUSR2. It must be set
+ * when Deno starts.
+ */
 export const MEMORY_TRIM_ENVIRONMENT = { DENO_USR2_MEMORY_TRIM: "1" } as const;
 
-/** Time from a program's start to its first trim, in ms. It keeps the pause out of the start and out of an agent upgrade. */
+/**
+ * Time from a program's start to its first memory trim, in ms. A trim pauses the program, and this delay keeps that
+ * pause out of startup and out of an agent upgrade.
+ */
 export const FIRST_TRIM_MS = 45_000;
 /** Time between trims, in ms. An agent at rest grows by about 2 MiB an hour, and a trim takes tens of milliseconds. */
 export const TRIM_INTERVAL_MS = 30 * 60_000;
@@ -25,8 +31,8 @@ function ignore(): void {}
 /** Signals the runtime to trim its memory, which it does a moment later. Returns false if it cannot be signalled. */
 function askRuntimeToTrim(): boolean {
   if (Deno.env.get("DENO_USR2_MEMORY_TRIM") !== "1") return false;
-  // Without a listener, the signal would end a runtime that ignores the variable. Adding the same listener again
-  // changes nothing.
+  // Without a listener, SIGUSR2 would kill a runtime that ignores `DENO_USR2_MEMORY_TRIM`. Adding the same listener
+  // again changes nothing.
   Deno.addSignalListener("SIGUSR2", ignore);
   try {
     Deno.kill(Deno.pid, "SIGUSR2");

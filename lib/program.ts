@@ -1,5 +1,6 @@
 /**
- * The shell of every program: command line, signals, exit codes, and a one-line report of a fatal error.
+ * What every program needs around its main function: command-line handling, signals, exit codes, and a one-line report
+ * of a fatal error.
  *
  * @module
  */
@@ -11,7 +12,7 @@ import { printable, withoutUrlSecrets } from "./printable.ts";
 
 /** Exit codes of every program, following sysexits.h where it applies. */
 export const EXIT_CODES = {
-  /** Success, or a daemon that drained after a signal. */
+  /** Success, or a daemon that shut down gracefully after a signal. */
   ok: 0,
   failed: 1,
   usage: 64,
@@ -91,7 +92,7 @@ function listenForStopSignals(): AbortSignal {
   let interrupts = 0;
   for (const name of Object.keys(STOP_SIGNALS) as StopSignal[]) {
     Deno.addSignalListener(name, () => {
-      // A second Ctrl-C means "now", but a supervisor's second SIGTERM must not cut a drain short.
+      // A second Ctrl-C exits at once, but a supervisor's second SIGTERM must not cut a graceful shutdown short.
       if (name === "SIGINT" && ++interrupts > 1) Deno.exit(128 + STOP_SIGNALS.SIGINT);
       stopping.abort(new StopRequest(name));
     });

@@ -1,6 +1,6 @@
 /**
- * Builds the commands that people are invited to paste. A name or a device's report stays one word in sh, bash, zsh and
- * fish, and never becomes an option.
+ * Builds shell commands for people to paste. An inserted value, such as a name or text that a device reported, stays
+ * one word in sh, bash, zsh and fish, and never becomes an option.
  *
  * @module
  */
@@ -11,7 +11,7 @@ declare const quoted: unique symbol;
 /** A command line that is safe to paste. Only this module makes one. */
 export type ShellCommand = string & { readonly [quoted]: true };
 
-/** An option that is given once for each of its values, and not at all without any. */
+/** A command-line option that is repeated for each of its values, and omitted if there are none. */
 interface RepeatedOption {
   readonly option: `-${string}`;
   readonly values: readonly string[];
@@ -20,7 +20,7 @@ interface RepeatedOption {
 /** Stands for a value that is missing or cannot be passed safely. The reader has to fill it in. */
 const PLACEHOLDER = "NAME";
 
-// zsh expands a leading `=`.
+// Matches a word that needs no quotes. It must not start with `=`, which zsh would expand.
 const PLAIN_WORD_REGEXP = /^(?!=)[\w=.,:/@+-]+$/;
 
 /**

@@ -20,14 +20,17 @@ const OFFSET_STEP_MS = 15 * MINUTE_MS;
  */
 const SEARCHED_DAYS = 16;
 /**
- * The size limit of the caches of zones and times, which are slow to find. Devices choose the zones, so there must be a
- * limit.
+ * Maximum number of entries in each cache of time zones and converted times, which are slow to compute. Devices choose
+ * the zones, so there must be a limit.
  */
 const REMEMBERED_MAX = 4_096;
-/** How long zones and times stay cached, in ms. An operator may run for years, and tzdata is upgraded meanwhile. */
+/**
+ * How long time zones and converted times stay cached, in ms. `fleet-operator` may run for years, and tzdata is
+ * upgraded meanwhile.
+ */
 const REMEMBERED_MS = 60 * MINUTE_MS;
 
-/** One occurrence of a window. */
+/** One occurrence of a change window. */
 export interface Opening {
   readonly opensMs: number;
   readonly closesMs: number;
@@ -94,12 +97,12 @@ function* openingsFrom(window: ChangeWindow, timeZone: string, atMs: number, ste
   }
 }
 
-/** The window that is open at this time, or else the next one. */
+/** Returns the occurrence of a change window that is open at `atMs`, or else the next one. */
 export function openingAt(window: ChangeWindow, timeZone: string, atMs: number): Opening | undefined {
   return openingsFrom(window, timeZone, atMs, 1).find(({ closesMs }) => closesMs > atMs);
 }
 
-/** The latest window that had closed by this time. */
+/** Returns the latest occurrence of a change window that had closed by `atMs`. */
 export function openingBefore(window: ChangeWindow, timeZone: string, atMs: number): Opening | undefined {
   return openingsFrom(window, timeZone, atMs, -1).find(({ closesMs }) => closesMs <= atMs);
 }

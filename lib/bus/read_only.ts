@@ -1,5 +1,6 @@
 /**
- * Read-only logins, as a client sees them. The server enforces their limits; this only makes a refusal quick and clear.
+ * Recognises read-only NATS logins on the client. The server enforces their limits, so this module only makes a refusal
+ * quick and clear.
  *
  * @module
  */

@@ -18,8 +18,7 @@ import { isAtOrPast, isSameWrite, type Position, START } from "./position.ts";
  */
 const STALL_MS = 1_000;
 /**
- * How many times one freshness check may ask for the bucket's last write. Each round leaves the watch less to catch up
- * on.
+ * How many times one freshness check may ask for the bucket's last write. Each time, the watch has less to catch up on.
  */
 const ROUNDS_MAX = 5;
 
@@ -103,7 +102,7 @@ export class WatchProgress {
     const { bucket, filter, position, caughtUpTo } = run;
     run.firstSkipped = Infinity;
     const last = await bucket.last?.();
-    // Nothing has been written since the last check, which saves the search for the last write under the filter.
+    // If nothing has been written since the watch last caught up, skip the search for the last write under the filter.
     if (last && caughtUpTo && isSameWrite(last, caughtUpTo)) return run.isCurrent && isAtOrPast(last, position);
     const target = (last && !matchesFilter(filter, last.key) ? await bucket.last?.(filter) : last) ?? START;
     // Before this check asked, the watch was already past the write that the server calls its last. So a stale replica
@@ -111,8 +110,8 @@ export class WatchProgress {
     if (!isAtOrPast(target, position)) return false;
     if (run.isCurrent && !isAtOrPast(run.position, target)) await this.#waitForPosition(run, target);
     if (!run.isCurrent || !isAtOrPast(run.position, target)) return false;
-    // The watch has skipped a revision, perhaps even the target: the server skips a write that a later one has
-    // replaced. That later write may come after this round's target, but not after the next round's, so check again.
+    // Check again if the watch has skipped a revision, which could be `target` itself. The server skips a write that a
+    // later one has replaced. That later write may come after this check's target, but not after the next check's.
     if (run.firstSkipped <= target.revision) return round < ROUNDS_MAX && await this.#check(round + 1);
     run.caughtUpTo = last ?? START;
     return true;

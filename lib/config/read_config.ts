@@ -120,7 +120,8 @@ function octal(mode: number): string {
  */
 export function guardedFileFault(error: unknown): Extract<FailureClass, "environment" | "version"> {
   if (!isFleetError(error)) return "version";
-  // These errors count against the release, because the size limit and Deno's permissions are both built into it.
+  // These errors are the fault of this version of the program, because the size limit and Deno's permissions are both
+  // built into it.
   if (error.code === "E_FS_TOO_LARGE" || error.cause instanceof Deno.errors.NotCapable) return "version";
   const isSiteFault = error.code.startsWith("E_FS_") || error.code === "E_FILE_MODE" || error.code === "E_FILE_KIND";
   return isSiteFault ? "environment" : "version";

@@ -10,7 +10,9 @@
 import { FleetError, type RetryClass } from "../../contracts/core/errors.ts";
 import { errnoOf } from "../runtime.ts";
 
-/** Chunk of a streaming digest, in bytes: the fastest size measured that keeps the event loop free. */
+/**
+ * The chunk size for hashing a stream, in bytes. It is the fastest measured size that keeps the event loop responsive.
+ */
 export const DIGEST_CHUNK_BYTES = 1_024 * 1_024;
 
 /** Kind of a directory entry; links are not followed. */
@@ -116,7 +118,9 @@ const MEANINGS: Readonly<Record<string, string>> = {
   EXDEV: "the paths are on different file systems",
 };
 
-/** Faults of the machine rather than the request: a full disk must not be blamed on a release. */
+/**
+ * The errno values that are the machine's fault rather than the request's. A full disk must not be blamed on a release.
+ */
 const ENVIRONMENT = new Set(["ENOSPC", "EDQUOT", "EIO", "EROFS", "EMFILE", "ENFILE", "ENOMEM"]);
 /** Errors that a retry may clear. */
 const TRANSIENT = new Set(["ENOSPC", "EDQUOT", "EMFILE", "ENFILE", "ENOMEM", "EBUSY", "EAGAIN", "EINTR"]);

@@ -9,7 +9,9 @@ import { errorText, FleetError, isFleetError } from "../../contracts/core/errors
 import type { FileSystem, WritableFile } from "./file_system.ts";
 import { splitPath } from "./path.ts";
 
-/** Bytes written to a large file between background syncs, and so roughly what is left for the final one. */
+/**
+ * How many bytes are written to a large file between background syncs. The final sync has roughly this much left to do.
+ */
 const SYNC_BEHIND_BYTES = 8 * 1_024 * 1_024;
 
 function fsyncError(what: string, cause: unknown): FleetError {
@@ -64,9 +66,10 @@ export async function makeDirectoryDurably(fs: FileSystem, path: string, mode: n
     missing.push(existing);
     existing = splitPath(existing).directory;
   }
-  // A process killed right after creating this directory may have left its entry unsynced.
+  // Sync the parent of the deepest existing directory. A process that was killed right after creating that directory
+  // may have left the parent unsynced.
   if (existing !== "/") await syncWherePossible(fs, splitPath(existing).directory);
-  // Outermost first, one at a time, so that at most one entry is ever unsynced.
+  // Create and sync the directories one at a time, outermost first, so that at most one is ever unsynced.
   for (const directory of missing.reverse()) {
     await fs.makeDirectory(directory, mode);
     await syncDirectory(fs, splitPath(directory).directory);

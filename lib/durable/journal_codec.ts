@@ -40,7 +40,7 @@ export interface JournalContent<T> {
   readonly body: T;
 }
 
-/** What a reader accepts. */
+/** The schema version, body and size that a reader accepts in a journal file. */
 export interface JournalReader<T> {
   /** The only body version that the decoder accepts. */
   readonly schema: number;

@@ -28,7 +28,10 @@ import { transfer, transferSlice, type TransferSource } from "./transfer.ts";
  * one stalled connection.
  */
 const DELTA_INDEX_TIME_PERCENT = 20;
-/** Maximum delay before an index is requested again, in ms: some hosts answer a missing file with an error page. */
+/**
+ * Maximum delay before a block index is requested again, in ms. It is short, because some hosts answer a missing file
+ * with an error page.
+ */
 const DELTA_INDEX_RETRY_MAX_MS = 2_000;
 
 export interface FetchRequest extends Pick<FetchOptions, "onReceived"> {
@@ -38,9 +41,9 @@ export interface FetchRequest extends Pick<FetchOptions, "onReceived"> {
   /** Bytes already downloaded, which are skipped. Default 0. */
   readonly offsetBytes?: number;
   /**
-   * Returns whether the bytes so far, including the skipped ones, are the complete artifact. With it, a fetch can
-   * finish as soon as they are. It can also distinguish parts that do not fit together from a release with the wrong
-   * digest.
+   * Returns whether the bytes so far, including the skipped ones, are the complete artifact. This lets a fetch finish
+   * as soon as it has every byte. It also lets the fetch distinguish downloaded parts that do not fit together from a
+   * release with the wrong digest.
    */
   readonly isWhole?: () => boolean;
 }
@@ -145,8 +148,9 @@ function createFetcher(schemes: readonly string[], options: FetchOptions, locato
       try {
         return await open().catch(async (error) => {
           if (!mayBeOutage(error)) throw error;
-          // The index may have failed because of an outage, which must not cause a download of the whole artifact. So
-          // wait for the artifact's first byte, for as long as a download would, and then try the index again.
+          // The request for the block index may have failed in an outage, which is no reason to download the whole
+          // artifact. So wait for the artifact's first byte, for as long as a download would, and then request the
+          // index again.
           await Array.fromAsync(transferSlice({ run, send: (await locate(run)).sender(run) }, 0, 1));
           return await open();
         });
@@ -167,8 +171,8 @@ function mayBeOutage(error: unknown): boolean {
 }
 
 /**
- * Runs `work` within a share of the run's remaining time, so that an index that never arrives leaves time to download
- * the whole artifact.
+ * Runs `work` within a share of the download's remaining time. If the block index never arrives, there is still time to
+ * download the whole artifact.
  */
 function withinIndexTime<T>(run: FetchRun, work: (indexRun: FetchRun) => Promise<T>): Promise<T> {
   const nowMs = run.clock.monotonicMs();

@@ -32,7 +32,7 @@ export const FETCH_PROGRESS_MIN_BYTES = 1_024;
  * sources, and must need no more memory than a full download.
  */
 export const DELTA_CHUNK_BYTES = 256 * 1_024;
-/** A link that fills a chunk within this time, in ms, is limited by the processor rather than by the network. */
+/** If a chunk arrives within this time, in ms, the download is limited by the processor rather than by the network. */
 const FAST_CHUNK_MS = 100;
 
 export interface TransferSource {
@@ -65,8 +65,8 @@ interface Transfer extends FetchSubject {
   /** Whether the bytes come from more than one response, counting earlier fetches. */
   hasSeveralParts: boolean;
   /**
-   * How many server errors that may mean a refused range ({@link POSSIBLE_REFUSALS}) have come since the last usable
-   * response.
+   * Counts the server errors that may mean a refused range request ({@link POSSIBLE_REFUSALS}). The count starts over
+   * at each usable response.
    */
   serverErrors: number;
 }
@@ -131,7 +131,7 @@ class WatchedBody {
   readonly #stall: IdleLimit;
   readonly #connection: AbortSignal;
 
-  /** @param connection Aborts at the latest when this try ends, which removes the listener added here */
+  /** @param connection Aborts at the latest when this HTTP request ends, which removes the abort listener added here */
   constructor(body: ReadableStream<Uint8Array>, stall: IdleLimit, connection: AbortSignal) {
     this.#stall = stall;
     this.#connection = connection;
@@ -147,7 +147,10 @@ class WatchedBody {
     return piece;
   }
 
-  /** Reads at least `min` bytes into `view`, whose buffer moves to the result. An error loses what had arrived. */
+  /**
+   * Reads at least `min` bytes into `view`, and transfers its buffer to the result. If the read fails, the bytes that
+   * it had received are lost.
+   */
   async fill(view: Uint8Array<ArrayBuffer>, min = view.byteLength): Promise<Uint8Array<ArrayBuffer> | undefined> {
     this.#stall.renew();
     try {
@@ -162,9 +165,9 @@ class WatchedBody {
 }
 
 /**
- * Requests the remainder, or the whole artifact if the server refuses the range. A few hosts refuse with a server
- * error, so after many such errors in a row, the whole artifact is requested once. A host that is down fails the
- * request for the whole too.
+ * Requests the rest of the artifact, or all of it if the server refuses the range. A few hosts refuse a range with a
+ * server error, so after many such errors in a row, the whole artifact is requested once. If the host is simply down,
+ * that request fails too.
  */
 async function openBody(state: Transfer, connection: AbortController): Promise<[Response, BodyPlan]> {
   const { source: { maxBytes, send, isSlice }, offsetBytes } = state;
@@ -187,7 +190,7 @@ async function openBody(state: Transfer, connection: AbortController): Promise<[
 }
 
 /**
- * Yields the remainder over one connection, keeping `state.offsetBytes` current even if it throws.
+ * Yields the rest of the artifact over one connection. It keeps `state.offsetBytes` current even if it throws.
  *
  * @returns the declared content encoding, if any
  */
@@ -292,7 +295,7 @@ export interface BodyRequest extends FetchSubject {
   readonly maxBytes: number;
   /** Bytes already downloaded. */
   readonly offsetBytes: number;
-  /** Whether only the remainder was requested. */
+  /** Whether the request asked only for the bytes that are not downloaded yet. */
   readonly isRange: boolean;
 }
 
@@ -339,8 +342,8 @@ function parseContentRange(headers: Headers): { readonly from?: number; readonly
 }
 
 /**
- * Checks the response to a request for a slice. Server errors and login pages are retried, because giving up on a slice
- * costs the whole artifact.
+ * Checks the response to a request for one byte range of the artifact. Server errors and login pages are retried,
+ * because giving up on the range means downloading the whole artifact.
  */
 function planSlice(state: Transfer, { status, headers }: Response): BodyPlan {
   if (status === 206 && parseContentRange(headers).from === state.offsetBytes) {

@@ -62,7 +62,7 @@ export function isRetryable(error: unknown): boolean {
     !FINAL_CODES.has(error.code);
 }
 
-/** An overloaded server, which is retried for as long as time remains. */
+/** The error for an overloaded server. The request is retried for as long as time remains. */
 export class BusyError extends FleetError {
   readonly retryAfterMs: number | undefined;
   /** Whether the server is rate-limiting this client, rather than just being unavailable. */
@@ -175,7 +175,7 @@ export function bodyError(
 export function retryAfterMs(headers: Headers): number | undefined {
   const value = headers.get("retry-after")?.trim() ?? "";
   if (/^\d{1,9}$/.test(value)) return Number(value) * 1_000;
-  // Relative to the server's date, because a device's clock may be off by years.
+  // Measure the wait from the server's `Date` header, because a device's clock may be off by years.
   const waitMs = Date.parse(value) - Date.parse(headers.get("date") ?? "");
   return Number.isNaN(waitMs) || !value.endsWith("GMT") ? undefined : Math.max(0, waitMs);
 }

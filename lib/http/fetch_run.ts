@@ -31,22 +31,25 @@ export const FETCH_OUTAGE_MAX_MS = 30 * 60_000;
  */
 export const FETCH_OUTAGE_RESUMES_MAX = 2 * FETCH_OUTAGE_MAX_MS / FETCH_RESUME_MAX_MS;
 
-/** The timeouts and delays of a fetch. Each bound can only lower its built-in limit. */
+/** The configured timeouts and delays of a fetch. Each can only lower its built-in limit. */
 export interface FetchBounds {
   readonly connectTimeoutMs?: number;
-  /** The time limit of the whole run, retries included. With `followsProgress`, it limits the time without progress. */
+  /**
+   * The time limit of the whole download or push, retries included. With `followsProgress`, it limits the time without
+   * progress.
+   */
   readonly requestTimeoutMs?: number;
   /** How long a connection may be silent. */
   readonly stallTimeoutMs?: number;
-  /** Ceiling of the first retry delay. */
+  /** The upper limit of the delay before the first retry. */
   readonly resumeMinMs?: number;
-  /** Ceiling of later retry delays. */
+  /** The upper limit of the delay before any later retry. */
   readonly resumeMaxMs?: number;
 }
 
 /** The TLS certificates and key for connections to one server, as PEM texts. */
 export interface ClientTls {
-  /** Trusted in addition to the system's CAs. */
+  /** The CAs to trust in addition to the system's. */
   readonly caCerts: readonly string[];
   /** The client's certificate and its key. */
   readonly cert?: string;
@@ -55,13 +58,13 @@ export interface ClientTls {
 
 export interface FetchOptions {
   readonly tls?: ClientTls;
-  /** PEM file of CAs to trust in addition to the system's; read for each run. */
+  /** A PEM file of CAs to trust in addition to the system's. It is read for each download or push. */
   readonly caFile?: string | undefined;
-  /** Returns additional CAs to trust, as PEM texts; called for each run. */
+  /** Returns additional CAs to trust, as PEM texts. It is called for each download or push. */
   readonly readAuthorities?: () => readonly string[];
   readonly bounds?: FetchBounds;
   readonly clock?: Clock;
-  /** Time limit of the whole run. Default {@link HTTPS_REQUEST_TIMEOUT_MS}. */
+  /** The time limit of the whole download or push. Default {@link HTTPS_REQUEST_TIMEOUT_MS}. */
   readonly limitMs?: number;
   /**
    * If true, each sign of progress restarts the time limit `limitMs`, and raises it to {@link FETCH_OUTAGE_MAX_MS}.
@@ -92,7 +95,7 @@ export interface FetchRun extends FetchSubject, Pick<FetchOptions, "onReceived">
   /** How many consecutive retries may bring no progress. */
   readonly resumesMax: number;
   /**
-   * Tells the run that bytes of the file are arriving.
+   * Records that bytes of the file are arriving.
    *
    * @param isRepeated Whether these bytes were already downloaded. A server without ranges repeats them at each retry.
    */
@@ -118,7 +121,7 @@ function openClient(subject: FetchSubject, url: string, { caCerts, ...own }: Cli
 }
 
 /**
- * Starts a run; disposing it closes its connections.
+ * Sets up the HTTP clients and time limits for one download or push. Disposing the result closes its connections.
  *
  * @throws {FleetError} `E_FETCH_CA_FILE`
  */
@@ -184,7 +187,7 @@ export function openFetchRun(
  * Waits before a retry. A busy server is retried until the deadline, other failures a limited number of times.
  *
  * @param fruitless Consecutive tries without progress, including this one; 0 if it made progress
- * @throws `error` when it must not be retried, or the reason why the run ended
+ * @throws `error` when it must not be retried, or the reason why the download or push ended
  */
 export async function pauseBeforeRetry(run: FetchRun, error: unknown, fruitless: number): Promise<void> {
   run.signal.throwIfAborted();

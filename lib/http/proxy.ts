@@ -56,7 +56,7 @@ export function isLoopbackUrl(url: string): boolean {
 
 function bypassesProxy({ hostname, port }: URL, list: string): boolean {
   return list.toLowerCase().split(/[\s,]+/).filter((entry) => entry !== "").some((entry) => {
-    // An IPv6 address needs brackets before a port.
+    // Split the `no_proxy` entry into host and port. An IPv6 address with a port must be in brackets.
     const [, host = entry, onlyPort] = /^([^:]+|\[.+\]):(\d+)$/.exec(entry) ?? [];
     return (onlyPort === undefined || onlyPort === (port || "443")) &&
       matchesEntry(normalizeHost(hostname), normalizeHost(host));
@@ -104,7 +104,7 @@ export function createClient(
   caCerts: string[],
   own: { cert?: string; key?: string } = {},
 ): Deno.HttpClient {
-  // HTTP/2's flow-control window would let megabytes arrive that an aborted fetch throws away.
+  // Turn off HTTP/2. Its flow-control window would let megabytes arrive that an aborted fetch then throws away.
   const options = { ...own, caCerts, http2: false };
   if (namedProxy(environment) === undefined) return Deno.createHttpClient(options);
   return createClientThrough(proxyFor(url, environment)?.url, options);

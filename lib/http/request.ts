@@ -41,7 +41,7 @@ export async function openResponse(
 ): Promise<Response> {
   const { url, method = "GET", headers = {}, body } = request;
   const answered = new AbortController();
-  // An upload can saturate the link, so a slow test connection would prove nothing.
+  // Skip the connect timeout for an upload. It can saturate the link, so a slow test connection would prove nothing.
   const isUpload = body !== undefined && body.length > 0;
   for (const limit of isUpload ? [watchHeaderTimeout] : [watchConnectTimeout, watchHeaderTimeout]) {
     limit(run, request, answered.signal).then((late) => late !== undefined && connection.abort(late), () => {});

@@ -57,7 +57,7 @@ function readCertificateFile(path: string): string[] {
   return certificatesIn(Deno.readTextFileSync(path));
 }
 
-/** Names that OpenSSL looks for: a hash of the authority's name, and a number. */
+/** Matches the file names that OpenSSL looks for in a CA directory: a hash of the CA's name, and a number. */
 const HASHED_NAME_REGEXP = /^[0-9a-f]{8}\.\d+$/;
 
 function readCertificateFolder(folder: string): string[] {

@@ -83,7 +83,7 @@ export interface AccessToken {
   readonly lifetimeMs: number;
 }
 
-/** Issuers refuse an assertion from the future, so it is backdated. */
+/** How far to backdate the signed assertion in a token request, in s. Issuers refuse an assertion from the future. */
 const ASSERTION_BACKDATE_S = 20;
 const ASSERTION_LIFETIME_S = 300;
 /**

@@ -32,7 +32,10 @@ function normalizeName(name: string): string {
   return name.slice(0, 64).toLowerCase().replaceAll(/[-_]/g, "");
 }
 
-/** Optimal string alignment: insertions, deletions, replacements and swapped neighbours cost one each. */
+/**
+ * Returns the edit distance of two names (optimal string alignment). Each insertion, deletion, replacement or swap of
+ * neighbours costs one.
+ */
 function editDistance(left: string, right: string): number {
   let before: number[] = [];
   let previous = Array.from({ length: right.length + 1 }, (_, index) => index);

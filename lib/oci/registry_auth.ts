@@ -47,7 +47,7 @@ function parseSchemes(header: string): Scheme[] {
     const [, scheme, name = "", quoted, plain = ""] = part;
     if (scheme !== undefined) schemes.push({ name: scheme.toLowerCase(), parameters: new Map() });
     const parameters = schemes.at(-1)?.parameters;
-    // The first duplicate wins, as in other clients.
+    // If a parameter is repeated, its first value wins, as in other clients.
     if (parameters?.has(name.toLowerCase()) === false) {
       parameters.set(name.toLowerCase(), quoted === undefined ? plain : quoted.replaceAll(/\\(.)/g, "$1"));
     }

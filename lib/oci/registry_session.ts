@@ -140,7 +140,8 @@ export class RegistrySession {
   }
 
   /**
-   * Lists the manifests whose subject is `digest`: by the referrers API, or else under the referrers tag.
+   * Lists the manifests that refer to `digest` in their `subject` field. It asks the referrers API, and falls back to
+   * the referrers tag.
    *
    * @throws {FleetError} `E_FETCH_*`
    */

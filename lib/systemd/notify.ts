@@ -185,7 +185,7 @@ export function createNotifier(options: NotifierOptions = {}): Notifier {
   const { address = "", mainPid = Deno.pid, clock = systemClock } = options;
   if (address === "") return silentNotifier;
   const path = notifySocketPath(address);
-  // Fail now with a clear error, rather than inside the retry loop.
+  // Open a socket once, so that a problem fails here with a clear error, and not later in the retry loop.
   openDatagram().close();
   return new SocketNotifier(path, mainPid, clock);
 }

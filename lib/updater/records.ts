@@ -39,9 +39,11 @@ export interface DeviceJournal {
 
 /** What a device's ledger says about its system upgrades. */
 export interface DeviceLedger {
-  /** The current or last run, in detail; null if there has been none. */
+  /** The current or last system upgrade, in detail; null if there has been none. */
   readonly run: SystemUpgradeStatus | null;
-  /** How the runs ended, oldest first. Includes `run` once it has ended. The updater drops expired entries. */
+  /**
+   * How the system upgrades ended, oldest first. Includes `run` once it has ended. The updater drops expired entries.
+   */
   readonly entries: readonly LedgerEntry[];
   /** The ID of the boot during which packages were changed. A reboot is due while the device still has this boot ID. */
   readonly rebootOwedBootId?: string;

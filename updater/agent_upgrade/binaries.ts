@@ -22,8 +22,8 @@ export type SelectedBinary =
   | { readonly path?: undefined; readonly problem: string; readonly isMissing?: true };
 
 /**
- * Resolves the agent symlink to a managed path, or says what root must fix. The updater writes an absolute link, but
- * packages, images and people also create relative and chained ones.
+ * Resolves the agent symlink to the path of an installed agent binary, or says what root must fix. The updater writes
+ * an absolute link, but packages, images and people also create relative and chained ones.
  */
 export async function selectedBinary(fs: LinkedFileSystem, paths: ManagedPaths): Promise<SelectedBinary> {
   const { agentLink, binariesDirectory } = paths;

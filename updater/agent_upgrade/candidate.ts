@@ -31,8 +31,8 @@ import { readableDigest } from "./binaries.ts";
 import { assemble, deltaError, findSeeds, locateBlocks, planSegments } from "./delta.ts";
 
 /**
- * Maximum number of times that one attempt starts its download. One start can fail because the download cannot be
- * resumed. Two more are needed to see whether a wrong response repeats.
+ * Maximum number of times that one agent upgrade starts its download. One start can fail because a partial download
+ * cannot be resumed. Two more are needed to see whether a wrong response repeats.
  */
 export const FETCH_STARTS_MAX = 3;
 
@@ -60,7 +60,7 @@ export interface PreparedCandidate {
 
 /**
  * Installs the new agent binary at `targetPath`, and syncs it to disk. A damaged or different file at that path is
- * replaced by a rename. The updater checked that the file is not in use before it accepted the attempt.
+ * replaced by a rename. The updater checked that the file is not in use before it accepted the upgrade.
  *
  * @throws {FleetError} `E_DISK_SPACE`, `E_DIGEST_MISMATCH`, `E_FSYNC` (fatal), or a fetch or file system error
  */
@@ -100,8 +100,9 @@ export async function prepareCandidate(
 }
 
 /**
- * Installs the candidate by a delta download. Returns null if the caller must download the whole file instead. The
- * partial file is then left intact, so that a wrong block index does not discard what a slow link has already fetched.
+ * Installs the new agent by downloading only the blocks that the device lacks. Returns null if the caller must download
+ * the whole file instead. Any partial download is then left intact, so that a wrong block index does not discard what a
+ * slow link has already fetched.
  */
 async function tryDelta(
   { fs, fetcher, clock }: CandidateContext,
@@ -149,8 +150,9 @@ async function tryDelta(
 }
 
 /**
- * Retries a download, from the first byte if it cannot be resumed. A wrong response is final when it repeats, or when
- * no starts are left. A single one might come from a proxy or a syncing mirror, and not from a faulty agent release.
+ * Retries a download, from the first byte if it cannot be resumed. It gives up when the same wrong response repeats, or
+ * after {@link FETCH_STARTS_MAX} starts. A single wrong response might come from a proxy or a syncing mirror, and not
+ * from a faulty agent release.
  */
 async function withRetries<T>(
   clock: Clock,
@@ -276,7 +278,7 @@ function isWorthKeeping(error: unknown): boolean {
 }
 
 /**
- * Saves an unfinished download for the next attempt to resume. If that fails, the next attempt starts from the
+ * Saves an unfinished download, so that the next try can resume it. If saving fails, the next try starts from the
  * beginning.
  */
 async function keepPartial(fs: FileSystem, temp: string, path: string): Promise<void> {

@@ -57,7 +57,7 @@ export async function findSeeds(fs: FileSystem, directory: string, runningPath?:
 }
 
 /**
- * Returns, for each block, the first local file that contains it, or null. The remaining seeds are skipped once less
+ * Returns, for each block, the first local file that contains it, or null. The remaining files are skipped once less
  * than {@link DELTA_MIN_BYTES} is missing and a delta download is worthwhile.
  */
 export async function locateBlocks(

@@ -15,8 +15,8 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
 
 /**
- * Number of files that are preallocated for journal writes on a full disk. Each such write consumes one slot, and the
- * longest transaction needs fewer than this to finish.
+ * Number of files that are preallocated for journal writes on a full disk. Each such write consumes one file, and the
+ * longest agent upgrade needs fewer than this to finish.
  */
 export const JOURNAL_RESERVE_SLOTS = 12;
 

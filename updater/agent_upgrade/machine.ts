@@ -68,7 +68,7 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   readonly #backoff: Backoff;
   /** Bytes downloaded so far for the current candidate binary. */
   #downloadedBytes = 0;
-  /** Aborts the latest download when its attempt is withdrawn. */
+  /** Aborts the latest download when the request for that agent upgrade is withdrawn. */
   #withdrawal = new AbortController();
 
   constructor(options: AgentMachineOptions) {
@@ -107,14 +107,14 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   }
 
   /**
-   * Fails an attempt that is still downloading, and keeps the partial file. Later steps are short, and are left to
-   * finish.
+   * Fails an agent upgrade that is still downloading, and keeps the partial file. Later steps are short, and are left
+   * to finish.
    */
   withdraw(attemptId: string): void {
     if (this.record.transaction?.attempt.attemptId === attemptId) this.#withdrawal.abort();
   }
 
-  /** Waits until no transaction is active, the signal aborts or the machine stops. */
+  /** Waits until no agent upgrade is in progress, the signal aborts or the state machine stops. */
   idle(signal: AbortSignal): Promise<void> {
     return this.until((record) => !isActive(record), signal);
   }
@@ -134,8 +134,8 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   }
 
   /**
-   * Deletes old agent binaries if they take too much space. Does nothing during an upgrade or a quarantine, because a
-   * rollback or a repair might need one of them.
+   * Deletes old agent binaries if they take too much space. Does nothing during an upgrade or while a failed rollback
+   * awaits repair, because a rollback or a repair might need one of them.
    */
   deleteOldAgents(): Promise<void> {
     return this.betweenCommits(async () => {
@@ -153,8 +153,8 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   }
 
   protected override async persist(next: UpdaterRecord): Promise<void> {
-    // During an outage, each retry can change the record's error text and nothing else. On a full disk, `spare` skips
-    // such writes, so that reserve slots remain to record the end of the outage.
+    // During an outage, each retry can change the journal's error text and nothing else. On a full disk, `spare` skips
+    // such writes, so that preallocated files remain to record the end of the outage.
     const spare = differsOnlyInDetail(this.record, next);
     try {
       await this.#store.store(next, { spare });

@@ -1,6 +1,6 @@
 /**
- * Runs a candidate's self-test as the agent's user, and decides whether a failure is the candidate's fault (`version`)
- * or the device's (`environment`).
+ * Runs the self-test of a new agent binary (the candidate) as the agent's user. It decides whether a failure is the
+ * binary's fault (`version`) or the device's (`environment`).
  *
  * @module
  */
@@ -32,8 +32,8 @@ export interface Prober {
 }
 
 /**
- * How long to retry executing a candidate after ETXTBSY, in ms. A child that the updater has forked can briefly hold
- * the file open for writing.
+ * How long to retry executing a new agent binary after ETXTBSY (text file busy), in ms. A child that the updater has
+ * forked can briefly hold the file open for writing.
  */
 export const EXEC_BUSY_RETRY_MS = 1_000;
 /** Interval between tries to execute a new agent binary that fails with ETXTBSY (text file busy), in ms. */

@@ -54,7 +54,7 @@ export type AgentEvent =
     readonly alreadySelected: boolean;
     readonly bootId?: string | undefined;
   }
-  /** The candidate is verified and durable at the target path. */
+  /** The new agent binary is verified and synced to disk at the target path. */
   | { readonly kind: "CandidatePrepared" }
   | { readonly kind: "PreparationFailed"; readonly failure: Failure } & Downloaded
   | { readonly kind: "ProbePassed" } & Downloaded
@@ -70,7 +70,10 @@ export type AgentEvent =
   | { readonly kind: "ServiceStarted"; readonly invocationId?: string; readonly bootId?: string | undefined }
   | { readonly kind: "StartFailed"; readonly failure: Failure }
   | { readonly kind: "ServiceLeft" }
-  /** A start or stop job was canceled, refused or lost, which says nothing about the binary. */
+  /**
+   * The service manager's job to start or stop the agent was canceled, refused or lost. That says nothing about the
+   * binary.
+   */
   | { readonly kind: "JobInconclusive"; readonly error: string }
   /** The upgrade's next step could not be written to the journal. */
   | { readonly kind: "JournalRefused"; readonly error: string }
@@ -83,7 +86,7 @@ export type AgentEvent =
   | { readonly kind: "AgentDamaged" } & Replacement;
 
 export type AgentEffect =
-  /** Fetch, verify and durably install the candidate, or verify the one already installed. */
+  /** Download, verify and durably install the new agent binary, or verify the copy that is already installed. */
   | { readonly kind: "PrepareCandidate"; readonly attempt: AgentUpgradeAttempt; readonly targetPath: string }
   | { readonly kind: "ProbeCandidate"; readonly targetPath: string; readonly targetVersion: string }
   | { readonly kind: "StopService" }
@@ -92,7 +95,10 @@ export type AgentEffect =
   /** Point the agent's symlink back at the previous binary during recovery, before the updater is READY. */
   | { readonly kind: "RestorePrevious"; readonly path: string }
   | { readonly kind: "StartService"; readonly role: "candidate" | "previous" }
-  /** Let the service manager run the agent that the symlink points at, so that even a quarantined device can report. */
+  /**
+   * Let the service manager run the agent that the symlink points at, so that the device can report even after a failed
+   * rollback.
+   */
   | { readonly kind: "LeaveService" }
   /** Back off before a retry. */
   | { readonly kind: "Wait" };
@@ -121,7 +127,8 @@ const PREPARING: State = {
   ],
   ProbeFailed: (now, event) => fail(withDownload(now, event), event.atMs, event.failure),
   JournalRefused: (now, { atMs, error }) => fail(now, atMs, environmentFailure("JournalUnwritable", error)),
-  // Recovery: an interrupted preparation is not resumed. The link is restored first, then the failure is recorded.
+  // The updater restarted while it was preparing the new agent, and does not resume that work. It has restored the
+  // agent symlink, and now records the failure.
   PreviousRestored: (now, { atMs }) => [
     moveTo(now, atMs, { phase: "failed", step: "restart", failure: PREPARATION_INTERRUPTED }),
     START_PREVIOUS,
@@ -134,10 +141,10 @@ const STOPPING: State = {
     moveTo(now, atMs, { phase: "activating", step: "starting" }),
     select(now.targetPath),
   ],
-  // The old process may still be changing workloads, so the candidate must not start next to it.
+  // The old agent may still be changing workloads, so the new agent must not start next to it.
   StopFailed: (now, { atMs, error }) => rollBack(now, atMs, environmentFailure("StopTimedOut", error)),
   JobInconclusive: retry,
-  // The updater must not switch to the candidate without recording it. The old agent is already stopped, so roll back
+  // The updater must not switch to the new agent without recording it. The old agent is already stopped, so roll back
   // to restart it.
   JournalRefused: (now, { atMs, error }) => rollBack(now, atMs, environmentFailure("JournalUnwritable", error)),
   RetryDue: (now) => [now, STOP],
@@ -150,9 +157,10 @@ const STARTING: State = {
   ServiceStarted: (now, event) => finish(now, event, "committed"),
   StartFailed: (now, { atMs, failure }) => rollBack(now, atMs, failure),
   JobInconclusive: retry,
-  // The candidate is READY, but the commit could not be written. Retry, rather than roll back a working agent.
+  // The new agent is READY, but the journal could not record the success. Retry, rather than roll back a working agent.
   JournalRefused: retry,
-  // Select the candidate again before starting it: after an inconclusive job, the symlink may point at either binary.
+  // Point the symlink at the new agent again before starting it. After a start or stop job with an unknown result, the
+  // symlink may point at either binary.
   RetryDue: (now) => [now, select(now.targetPath)],
   RepairRequested: rollBackToChosen,
 };
@@ -184,8 +192,8 @@ const RESTARTING: State = {
 };
 
 /**
- * The device is quarantined. Only a repair restarts the rollback, and the quarantine ends only when the binary that the
- * repair chose sends READY.
+ * The rollback has failed, so the device is quarantined. Only a repair restarts the rollback, and the quarantine ends
+ * only when the binary that the repair chose sends READY.
  */
 const ROLLBACK_FAILED: State = {
   RepairRequested: (now, { atMs, path }) => [{ ...now, previousPath: path, updatedAt: instantAt(atMs) }, STOP],
@@ -222,8 +230,8 @@ function stateOf({ phase, step }: Transaction): State {
 
 export function transition(record: UpdaterRecord, event: Timed<AgentEvent>): AgentOutcome {
   const now = record.transaction;
-  // The updater checks that no upgrade is in progress before it accepts an attempt. Check again, so that the table does
-  // not depend on that.
+  // The updater checks that no upgrade is in progress before it accepts a new one. Check again, so that the transition
+  // table does not depend on that.
   const isAtRest = now === null || stateOf(now) === AT_REST;
   if (event.kind === "AttemptAccepted") return isAtRest ? begin(record, event) : { record };
   if (event.kind === "AgentAbandoned") {
@@ -258,7 +266,7 @@ export function recover(record: UpdaterRecord, atMs: number): AgentOutcome {
     case "committed":
       return { record };
     case "rollback-failed":
-      // The last updater may have died after it recorded the quarantine, but before it ran `LeaveService`.
+      // The last updater may have died after it recorded the failed rollback, but before it ran `LeaveService`.
       return { record, effect: LEAVE };
   }
 }
@@ -337,7 +345,7 @@ function damageAfter({ finding }: Transaction, replacement: Replacement): Failur
 }
 
 /**
- * Ends the transaction once an agent has started. Replaces the boot id and the invocation id together, because ids from
+ * Ends the upgrade once an agent has started. Replaces the boot id and the invocation id together, because ids from
  * different boots would point at the wrong log.
  */
 function finish(now: Transaction, started: EventOf<"ServiceStarted">, phase: "committed" | "failed"): Next {
@@ -368,8 +376,8 @@ function retry(now: Transaction, { error }: { readonly error: string }): Next {
 }
 
 /**
- * Quarantines the device if the previous agent crashes. Retries the start if it merely timed out or failed because of
- * the environment, as in a network outage.
+ * Handles a previous agent that fails to start again. A crash quarantines the device (`rollback-failed`).
+ * The start is retried if it merely timed out or failed because of the environment, as in a network outage.
  */
 function handlePreviousAgentFailure(now: Transaction, { atMs, failure }: EventOf<"StartFailed">): Next {
   if (failure.failureClass === "environment" || failure.postMortem?.result === "timeout") return retry(now, failure);
@@ -394,7 +402,10 @@ interface Move {
   readonly failure?: Failure | undefined;
 }
 
-/** Enters a phase. Keeps the transaction's first failure, and clears `detail`, the error that was blocking progress. */
+/**
+ * Moves an upgrade to a phase. Keeps the upgrade's first failure, and clears `detail`, the error that was blocking
+ * progress.
+ */
 function moveTo(now: Transaction, atMs: number, { phase, step = "none", failure }: Move): Transaction {
   const entered = defined({ phase: publicPhase({ phase, step }), at: instantAt(atMs), code: failure?.reason });
   const transitions = entered.phase === publicPhase(now)
@@ -405,8 +416,8 @@ function moveTo(now: Transaction, atMs: number, { phase, step = "none", failure 
 }
 
 /**
- * Adds an upgrade's outcome to the history. Each attempt has one entry, so the outcome of a repair replaces the
- * attempt's `rollback-failed` entry.
+ * Adds an upgrade's outcome to the history. Each upgrade has one entry, so the outcome of a repair replaces that
+ * upgrade's `rollback-failed` entry.
  */
 function addToHistory(record: UpdaterRecord, transaction: Transaction): UpdaterRecord {
   const outcome: AttemptOutcome = defined({

@@ -26,7 +26,10 @@ export const NATS_INFO_MAX_BYTES = 64 * 1_024;
 const GREETING_READ_BYTES = 1_024;
 /** How the runtime reports plain text where it expects the TLS handshake. */
 const PLAIN_TEXT_REGEXP = /InvalidContentType/;
-/** How long a full server may take to say so after its greeting, in ms. It sends both at once. */
+/**
+ * How long to wait after a server's greeting for the error that it has too many connections, in ms. A full server sends
+ * both at once.
+ */
 const FULL_NOTICE_WAIT_MS = 500;
 export const NATS_DEFAULT_PORT = 4222;
 
