@@ -117,7 +117,12 @@ export const updaterConfig = object({
 });
 export type UpdaterConfig = Decoded<typeof updaterConfig>;
 
-/** Reads `/etc/passwd` and `/etc/group`, because the runtime has no call for it. @throws {FleetError} `E_NO_ACCOUNT` */
+/**
+ * Looks up the ids of the agent's user and the socket's group. It reads `/etc/passwd` and `/etc/group`, because the
+ * runtime has no call for such a lookup.
+ *
+ * @throws {FleetError} `E_NO_ACCOUNT`
+ */
 export async function resolveAccounts(
   { agentUser, socketGroup }: UpdaterConfig,
 ): Promise<{ user: AgentUser | undefined; socketGid: number | undefined }> {

@@ -185,13 +185,13 @@ export type AdmissionFacts =
 
 type Admission =
   | { readonly kind: "admit" }
-  /** The attempt is running: wait for its outcome. */
+  /** The requested upgrade is already in progress, so wait for its outcome. */
   | { readonly kind: "attach" }
-  /** The attempt has already run, and never runs again. */
+  /** The requested upgrade attempt has already ended, so answer with its outcome. It never runs again. */
   | { readonly kind: "answer"; readonly outcome: AttemptOutcome }
   | Refused;
 
-/** Decides whether an attempt may start. Pure. Permanent refusals come before temporary ones. */
+/** Decides whether an agent upgrade attempt may start. Pure. Permanent refusals come before temporary ones. */
 export function admit(
   record: UpdaterRecord,
   attempt: AgentUpgradeAttempt,
@@ -217,7 +217,7 @@ export function admit(
   return refuseIfUnavailable(availability, "journal") ?? { kind: "admit" };
 }
 
-/** How an attempt ended, or undefined if it is unknown or still running. */
+/** Returns how an agent upgrade attempt ended, or undefined if it is unknown or still running. */
 function outcomeOf(record: UpdaterRecord, attemptId: string): AttemptOutcome | undefined {
   if (isActive(record) && record.transaction?.attempt.attemptId === attemptId) return undefined;
   return record.history.find((outcome) => outcome.attemptId === attemptId);

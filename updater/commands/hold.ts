@@ -1,6 +1,7 @@
 /**
- * `fleet-updater hold` and `unhold`. The hold is a file that the service reads for each request, so the commands need
- * neither the service nor the network, and a hold survives a reboot.
+ * `fleet-updater hold` and `unhold`. A hold keeps the updater from starting upgrades and reboots. It is a file that the
+ * service reads for each request, so the commands need neither the service nor the network, and a hold survives a
+ * reboot.
  *
  * @module
  */

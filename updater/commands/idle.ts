@@ -92,9 +92,9 @@ async function journaledActivity(
 }
 
 /**
- * Whether the ledger shows a system upgrade in progress, which blocks `install.sh`.
+ * Whether the ledger (the record of system upgrades) shows one in progress, which blocks `install.sh`.
  *
- * A run from an earlier boot does not count, even if no updater has recorded its end: the updater may be unable to
+ * An upgrade from an earlier boot does not count, even if no updater has recorded its end: the updater may be unable to
  * start until it is reinstalled. A corrupt ledger does not count either, since it disables system upgrades.
  */
 async function isSystemUpgrading(paths: ManagedPaths, fs: FileSystem, bootId: string | undefined): Promise<boolean> {

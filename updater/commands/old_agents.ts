@@ -21,8 +21,8 @@ interface OldAgentsOptions {
 }
 
 /**
- * Deletes old agents now and after each upgrade, until the signal aborts or the state machine stops. That includes a
- * failed upgrade, which may leave its candidate binary on disk.
+ * Deletes old agents now and after each upgrade, until the signal aborts or the state machine stops. Failed upgrades
+ * count too, because they may leave the new binary on disk.
  */
 export async function keepDeletingOldAgents(options: OldAgentsOptions, signal: AbortSignal): Promise<void> {
   const { machine, clock, isInstalling } = options;

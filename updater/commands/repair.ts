@@ -74,8 +74,8 @@ async function repairLive(command: RepairCommand, before: RepairReport): Promise
 }
 
 /**
- * Finds the device id to write into the journal. It must match the agent's, because the agent does not report a
- * transaction that names another device.
+ * Finds the device id to write into the journal. It must match the agent's, because the agent does not report an
+ * upgrade that names another device.
  */
 async function deviceIdOf({ deviceId: configured, fs, paths }: RepairCommand): Promise<string> {
   if (configured !== undefined) return configured;

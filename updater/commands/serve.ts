@@ -53,11 +53,13 @@ import { isInstallerRunning, keepDeletingOldAgents } from "./old_agents.ts";
 import { readPackageProblem, waitForTrialEnd } from "./takeover.ts";
 
 /**
- * Minimum interval between checks of the journal and the reserve slots, in ms. Once it has passed, a request on the
- * socket triggers the next check.
+ * Minimum interval between checks of the journal and the reserved disk space, in ms. Once it has passed, a request on
+ * the socket triggers the next check.
  */
 const STORE_CHECK_MIN_MS = 10_000;
-/** Interval between checks of the journal and the reserve slots while all is well and no request arrives, in ms. */
+/**
+ * Interval between checks of the journal and the reserved disk space while all is well and no request arrives, in ms.
+ */
 const STORE_CHECK_MAX_MS = 10 * 60_000;
 /** How long a stopping updater waits for work in progress, in ms; the journal makes a longer wait unnecessary. */
 export const UPDATER_SHUTDOWN_MS = 5_000;

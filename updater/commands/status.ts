@@ -20,7 +20,7 @@ import { askRepair } from "./socket_client.ts";
 
 /**
  * Exit code of `status`, `idle` and `repair` when root has something to repair. `idle` and `repair` also use it while
- * the updater keeps retrying, because root can then intervene.
+ * the updater keeps retrying a rollback, because root can then intervene.
  */
 export const EXIT_QUARANTINED = 3;
 

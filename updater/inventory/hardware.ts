@@ -7,7 +7,10 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { Inventory } from "../../contracts/devices/inventory.ts";
 import { readSystemFile, shortLine } from "../../lib/system_files.ts";
 
-/** What vendors leave in a field that they have not filled in. Thousands of machines share each of these. */
+/**
+ * Placeholders that vendors leave in a hardware field that they have not filled in. Thousands of machines share each
+ * one.
+ */
 const FILLERS = [
   /o\.e\.m\.|^oem$|to be filled|default string/i,
   /^(?:system|chassis|base ?board|board) (?:manufacturer|product name|serial number)$/i,

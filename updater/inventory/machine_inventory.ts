@@ -10,8 +10,8 @@ import { type Addresses, readAddresses } from "./addresses.ts";
 import { readHardware } from "./hardware.ts";
 
 /**
- * For this long after the updater starts, every request rereads the addresses, in ms. During boot, the network
- * interfaces get their addresses one by one.
+ * Length of the updater's startup period, in ms. Every request in that period rereads the addresses, because the
+ * network interfaces get their addresses one by one during boot.
  */
 const SETTLING_MS = 2 * 60_000;
 /** Time between reads while the addresses stay the same, in ms. */

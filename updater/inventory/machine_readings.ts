@@ -136,7 +136,7 @@ function readMonitor(monitor: string): Sensor {
   // Trust `temp1_max` only from Intel's driver. AMD's driver reports a fixed 70 °C, whatever the processor's real
   // limit.
   const hasOwnMaximum = readSystemFile(`${monitor}/name`).trim() === "coretemp";
-  // Some AMD processors add up to 27 °C to their first value, to speed up the fan. Their `Tdie` is the real one.
+  // Some AMD processors add up to 27 °C to `temp1`, to speed up the fan. Their `Tdie` sensor has the real temperature.
   const sensor = readSystemFile(`${monitor}/temp2_label`).trim() === "Tdie" ? "temp2" : "temp1";
   return {
     tempC: readDegrees(`${monitor}/${sensor}_input`),

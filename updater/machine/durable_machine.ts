@@ -24,12 +24,12 @@ export interface TransitionResult<State, Effect> {
   readonly effect?: Effect | undefined;
 }
 
-/** One state of a transition table: a row for each kind of event that the state handles. */
+/** One state of a transition table. It has a handler (a row) for each kind of event that the state handles. */
 export type Rows<State, Event extends { kind: string }, Result> = {
   readonly [Kind in Event["kind"]]?: (state: State, event: Timed<Extract<Event, { kind: Kind }>>) => Result;
 };
 
-/** Applies the row for an event. Returns undefined if the state ignores the event. */
+/** Calls a state's handler (its row) for an event. Returns undefined if the state ignores the event. */
 export function applyRow<State, Event extends { kind: string }, Result>(
   rows: Rows<State, Event, Result>,
   state: State,
@@ -145,7 +145,7 @@ export abstract class DurableMachine<State, Event, Effect> {
   }
 
   /**
-   * Like {@link dispatch}, but aborts the effect in progress and discards its result.
+   * Applies an external event as {@link dispatch} does, but aborts the effect in progress and discards its result.
    *
    * @param interrupt Ends an effect that ignores its signal. Called once the record is persisted.
    * @returns false, with nothing disturbed, if the event has no effect in the current state

@@ -100,8 +100,8 @@ export class RecordStore<T> {
   }
 
   /**
-   * Replaces the record's file. On a full disk, it uses a preallocated reserve slot. If the disk is full and `spare` is
-   * set, it saves the slot instead: it skips the write and returns false.
+   * Replaces the record's file. On a full disk, it uses a preallocated file (a reserve slot). If the disk is full and
+   * `spare` is set, it leaves the slot unused, skips the write and returns false.
    */
   async #write(path: string, bytes: Uint8Array, spare: boolean): Promise<boolean> {
     try {
@@ -128,12 +128,12 @@ export class RecordStore<T> {
     });
   }
 
-  /** Whether all preallocated reserve slots exist. New attempts are admitted only while they do. */
+  /** Whether all preallocated files (the reserve slots) exist. New upgrades are accepted only while they do. */
   get reserveComplete(): boolean {
     return this.#slots.length === this.#format.reserveSlots;
   }
 
-  /** Recreates missing slots, as far as the disk allows, and returns whether the reserve is complete. */
+  /** Recreates missing preallocated files, as far as the disk allows, and returns whether all of them now exist. */
   async refillReserve(): Promise<boolean> {
     const present = new Set(this.#slots);
     await this.#bestEffort(async () => {

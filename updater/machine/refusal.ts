@@ -9,7 +9,10 @@ import type { FailureClass } from "../../contracts/core/errors.ts";
 import { bounded } from "../../contracts/core/formats.ts";
 import type { UpdaterErrorCode, UpdaterRefusal } from "../../contracts/updater/updater_protocol.ts";
 
-/** Builds a refusal. Every class but `policy` is retryable. `field` names the offending field of the request. */
+/**
+ * Builds a refusal. It is retryable unless `failureClass` is `policy`. `field` names the offending field of the
+ * request.
+ */
 export function refuse(
   code: UpdaterErrorCode,
   message: string,
@@ -25,12 +28,12 @@ export interface Refused {
   readonly refusal: UpdaterRefusal;
 }
 
-/** Refuses an attempt that can never run on this device. */
+/** Refuses an upgrade attempt that can never run on this device. */
 export function refuseForGood(code: UpdaterErrorCode, message: string, field?: string): Refused {
   return { kind: "refuse", refusal: refuse(code, message, "policy", field) };
 }
 
-/** Refuses an attempt that may be sent again later. */
+/** Refuses an upgrade attempt that may be sent again later. */
 export function refuseForNow(code: UpdaterErrorCode, message: string): Refused {
   return { kind: "refuse", refusal: refuse(code, message, "environment") };
 }
@@ -59,7 +62,7 @@ export interface Availability {
   readonly reserveComplete: boolean;
 }
 
-/** Refuses an attempt while the updater is unavailable. Only one agent upgrade or system upgrade runs at a time. */
+/** Refuses a request while the updater is unavailable. Only one agent upgrade or system upgrade runs at a time. */
 export function refuseIfUnavailable(now: Availability, store: "journal" | "ledger"): Refused | undefined {
   if (now.stopping) return refuseForNow("E_STOPPING", "the updater is stopping");
   if (now.quarantined) {

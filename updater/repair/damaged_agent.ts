@@ -23,7 +23,8 @@ import { standInAttempt } from "./replace_records.ts";
 interface DamageContext {
   readonly machine: AgentUpgradeMachine;
   /**
-   * The admission lock. It keeps an attempt or an updater's trial from starting while the rollback is being decided.
+   * The admission lock. While the rollback is being decided, it keeps an upgrade or a new updater's trial from
+   * starting.
    */
   readonly lock: Mutex;
   readonly fs: LinkedFileSystem;
@@ -32,8 +33,8 @@ interface DamageContext {
 }
 
 /**
- * Starts the rollback if the selected agent no longer has the digest that it was committed with. Call it only for an
- * agent that does not become ready.
+ * Starts a rollback to the previous agent if the selected binary no longer has the digest that its upgrade recorded.
+ * Call it only for an agent that does not become ready.
  *
  * @throws {FleetError} If a file cannot be read for a reason that says nothing about its content
  */
@@ -77,8 +78,8 @@ async function isDamaged(
 }
 
 /**
- * Builds a stand-in for the upgrade that installed the agent. A later, failed attempt has overwritten the real one in
- * the journal.
+ * Builds a stand-in record of the upgrade that installed the agent. A later, failed upgrade has overwritten the real
+ * record in the journal.
  */
 function standInTransaction(
   paths: ManagedPaths,

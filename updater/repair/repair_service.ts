@@ -173,16 +173,16 @@ export class RepairService {
   }
 
   /**
-   * Returns the upgrade that installed the selected binary. If install.sh or an older upgrade installed it, the
-   * journal's transaction does not describe it. This then builds a stand-in attempt from the file.
+   * Returns the upgrade that installed the selected binary. If install.sh or an older upgrade installed it, the upgrade
+   * in the journal is not that one, so a stand-in is built from the file.
    */
   async #upgradeTo(
     path: string | undefined,
     deviceId: string,
   ): Promise<InstallingUpgrade | undefined> {
     const { machine: { record: { transaction } }, fs, paths, arch } = this.#options;
-    // `path` is undefined if the committed binary was deleted and the symlink dangles. That case also counts as a
-    // match.
+    // `path` is undefined if the upgrade's binary was deleted and the symlink dangles. The journal's upgrade is the
+    // right one in that case too.
     if (transaction?.phase === "committed" && (path ?? transaction.targetPath) === transaction.targetPath) {
       return transaction;
     }

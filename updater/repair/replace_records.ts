@@ -29,7 +29,7 @@ interface ReplacementChoice {
   readonly arch: Architecture;
   readonly version: string;
   readonly nowMs: number;
-  /** A fresh UUID, so that the new journal matches no real attempt. */
+  /** A fresh UUID, so that the new journal matches no real upgrade attempt. */
   readonly attemptId: string;
 }
 
@@ -50,10 +50,10 @@ export async function journalCorruption(fs: FileSystem, paths: ManagedPaths): Pr
 }
 
 /**
- * Replaces a corrupt journal with one in `rollback-failed` that names the chosen binary, so that an ordinary repair can
- * follow. The caller holds the updater's lock.
+ * Replaces a corrupt journal with one in the phase `rollback-failed` that names the chosen binary, so that an ordinary
+ * repair can follow. The caller holds the updater's lock.
  *
- * @returns the path of the archive
+ * @returns the path of the corrupt journal's archived copy
  * @throws {FleetError} `E_REPAIR_NO_BINARY`, without changing anything
  */
 export async function replaceCorruptJournal(
@@ -132,8 +132,9 @@ interface RenewLedgerCommand {
 }
 
 /**
- * `fleet-updater repair --renew-ledger`: replaces a ledger that is corrupt or whose clock is in the future. The new
- * ledger refuses every attempt created until now, since any of them may already have run.
+ * `fleet-updater repair --renew-ledger`: replaces the record of system upgrades (the ledger) if it is corrupt or its
+ * clock is in the future. The new ledger refuses every upgrade attempt created until now, since any of them may already
+ * have run.
  *
  * @throws {FleetError} `E_REPAIR_BUSY` while an updater is running, or `E_CLOCK_INSANE` if the clock was never set,
  * without changing anything

@@ -18,7 +18,7 @@ export interface AgentUser {
   readonly home?: string;
 }
 
-/** The user and environment of every run of an agent binary. */
+/** The user and environment with which an agent binary always runs. */
 export interface AgentSurroundings {
   /** The account to run the agent as. Defaults to the updater's own, as is needed when the updater is unprivileged. */
   readonly user?: AgentUser;

@@ -21,7 +21,7 @@ interface ProcessInfo {
   readonly groupId: number;
   /** Start time in clock ticks since boot. */
   readonly startTicks: number;
-  /** Whether it has exited and is waiting to be reaped. */
+  /** Whether the process has exited and is waiting to be reaped. */
   readonly ended: boolean;
 }
 
@@ -72,8 +72,8 @@ function groupMembers(groupId: number): ProcessInfo[] {
 }
 
 /**
- * The live processes that have a variable in their environment, including children that inherited it: the closest thing
- * to a control group that needs no privileges.
+ * Finds the live processes whose environment has `name=value`, including children that inherited it. This is the
+ * closest thing to a control group that needs no privileges.
  */
 export function markedProcesses(name: string, value: string): ProcessInfo[] {
   const wanted = `\0${name}=${value}\0`;
@@ -138,7 +138,7 @@ interface TerminationTarget {
  */
 const POLL_MAX_MS = 10 * PROCESS_POLL_MS;
 
-/** The group's live members; none if the leader's pid has been reused. */
+/** Returns the live members of the target's process group, or none if the leader's pid has been reused. */
 function groupOf({ leader }: TerminationTarget): ProcessInfo[] {
   if (leader === undefined) return [];
   const members = groupMembers(leader.pid);

@@ -21,14 +21,16 @@ interface RunBounds {
   readonly maxOutputBytes: number;
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  /** An environment variable unique to this run. Every process that has it is killed at the end. */
+  /**
+   * An environment variable unique to this execution of the command. Every process that has it is killed at the end.
+   */
   readonly mark?: { readonly name: string; readonly value: string };
 }
 
 /** Why a command was cut short. If there are several reasons, the first to occur counts. */
 type Limit = "timeout" | "output" | "canceled";
 
-/** How a run ended, with what it printed until then. */
+/** How a command ended, and what it printed until then. */
 export interface RunOutcome {
   readonly end: "exit" | "signal" | Limit;
   readonly exitCode?: number;
@@ -75,13 +77,13 @@ function spawn({ program, args, environment, uid, gid }: AgentCommand) {
     stdin: "null",
     stdout: "piped",
     stderr: "piped",
-    // A new process group, so that its children can be killed with it.
+    // Start a new process group, so that the command's children can be killed with it.
     detached: true,
     ...defined({ uid, gid }),
   }).spawn();
 }
 
-/** Kills the process group, and any marked process that has left it. */
+/** Kills the process group, and any process outside it that has the environment variable `mark`. */
 function killRemaining(groupId: number, mark: RunBounds["mark"]): void {
   signalGroup(groupId, "SIGKILL");
   if (mark === undefined) return;
@@ -159,7 +161,8 @@ export function lastLines(output: Uint8Array): string[] {
 }
 
 /**
- * Runs a candidate to completion, as a child process or in a transient unit, and leaves no process behind.
+ * Runs a new agent binary (a candidate) to completion, as a child process or in a transient unit, and leaves no process
+ * behind.
  *
  * @throws The runtime's spawn error, or a `FleetError`. The `FleetError` has class `environment` if the device is at
  * fault, and code `E_NOT_EXECUTABLE` if the candidate cannot be executed.

@@ -21,8 +21,8 @@ export interface ServiceBounds {
 }
 
 /**
- * The service manager enforces the `…TimeoutMs` values. The `…BoundMs` values limit how long the updater waits for it.
- * They add a margin, so that the service manager always times out first.
+ * Time limits for starting and stopping the agent. The service manager enforces the `…TimeoutMs` values. The `…BoundMs`
+ * values limit the updater's wait, and add a margin so that the service manager always times out first.
  */
 export interface ServiceTimes extends Required<ServiceBounds> {
   readonly startBoundMs: number;
@@ -57,7 +57,7 @@ export type StartOutcome =
       | "resources";
     readonly exitCode?: number;
     readonly signal?: string;
-    /** Last `STATUS=` of the process, read before anything stops it. */
+    /** The last `STATUS=` notification of the process, read before anything stops the service. */
     readonly statusText?: string;
     /** Last output lines, oldest first, bounded. */
     readonly lastLines: readonly string[];
@@ -92,8 +92,8 @@ export interface ServiceManager {
   /** The unit's name in journald, if its output goes there. */
   readonly journalUnit?: string;
   /**
-   * Starts the agent that the link selects and waits for READY, failure or the timeout. Returns `ready` if it is
-   * already active. Earlier starts and failures never cause a refusal.
+   * Starts the agent that the symlink points at, and waits for READY, failure or the timeout. Returns `ready` if the
+   * agent is already active. Earlier starts and failures never cause a refusal.
    */
   start(): Promise<StartOutcome>;
   /** Starts the agent unless it is running or starting, without waiting, and keeps it running from then on. */

@@ -39,7 +39,7 @@ interface RequestServerOptions extends UnixSocketPlace {
   readonly log: Logger;
   /** Stops the server. Connected clients still get an answer. */
   readonly signal: AbortSignal;
-  /** Lowers {@link SOCKET_READ_TIMEOUT_MS}. */
+  /** A shorter timeout for reading a request than the default, {@link SOCKET_READ_TIMEOUT_MS}. */
   readonly readTimeoutMs?: number | undefined;
   readonly clock?: Clock;
 }
@@ -179,7 +179,7 @@ export interface UnixSocketPlace {
   readonly path: string;
   /** Permission bits of the socket file. A client needs write permission to connect. */
   readonly mode: number;
-  /** Defaults to the group of this process. */
+  /** The group that owns the socket file. Defaults to the group of this process. */
   readonly gid?: number | undefined;
 }
 

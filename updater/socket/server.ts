@@ -43,8 +43,8 @@ import { StateWatch } from "./state_watch.ts";
 export const SOCKET_UPGRADE_WAITERS_MAX = SOCKET_HANDLERS_MAX / 2;
 
 /**
- * Handles the socket's requests. The two upgrade methods take the decoded `attempt`, and `document`, which is the
- * attempt as received. The attempt's digest covers the whole document, including unknown fields.
+ * Handles the requests on the updater's socket. The two upgrade methods get the requested upgrade twice: decoded as
+ * `attempt`, and as received in `document`. Its digest covers the whole document, including unknown fields.
  */
 export interface UpdaterHandlers {
   status(): Promise<UpdaterState>;
@@ -60,7 +60,7 @@ export interface UpdaterHandlers {
     signal: AbortSignal,
     agentVersion?: string,
   ): Promise<UpdaterResponse>;
-  /** Aborts the attempt if it is still downloading its binary. Otherwise does nothing. */
+  /** Aborts an agent upgrade if it is still downloading its binary. Otherwise does nothing. */
   withdraw(attemptId: string): void;
   /** Starts a system upgrade, and answers as soon as the attempt is recorded on disk. */
   systemUpgrade(attempt: SystemUpgradeAttempt, document: unknown): Promise<UpdaterResponse>;
@@ -188,7 +188,7 @@ const LATE = {
   [REBOOT_REQUEST]: "the reboot may still be accepted; check the status",
 };
 
-/** The socket's own refusals that are worth retrying. */
+/** The failure class of each retryable error code that the socket itself can answer with. */
 const RETRYABLE: Readonly<Partial<Record<UpdaterErrorCode, FailureClass>>> = {
   E_REQUEST_TIMEOUT: "environment",
   E_RESPONSE_TIMEOUT: "environment",

@@ -1,8 +1,8 @@
 /**
  * Lets a client wait for the updater's state to change, so that an idle agent need not keep asking.
  *
- * Nothing here polls. Whoever changes the state, such as `fleet-updater hold`, reads it afterwards, and every read is
- * compared with what the waiting clients know.
+ * Nothing here polls. Whoever changes the state, such as `fleet-updater hold`, reads it afterwards. Each read wakes the
+ * waiting clients that last saw a different state.
  *
  * @module
  */

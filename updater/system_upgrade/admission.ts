@@ -35,7 +35,7 @@ export interface UpgradeAdmissionFacts extends Omit<Availability, "systemUpgrade
 
 type Admission =
   | { readonly kind: "admit" }
-  /** The attempt is running or has run, and never starts again. */
+  /** The requested upgrade attempt is running or has run, so answer with its status. It never starts again. */
   | { readonly kind: "answer"; readonly status: SystemUpgradeStatus }
   | Refused;
 
@@ -69,7 +69,7 @@ function checkTimes(
 ): Refused | undefined {
   const createdAtMs = Date.parse(createdAt);
   const expiresAtMs = Date.parse(expiresAt);
-  // The ledger remembers each attempt until it expires, so refuse an expiry that is too far off.
+  // The ledger remembers each upgrade attempt until it expires, so refuse an expiry that is too far off.
   if (expiresAtMs - createdAtMs > TASK_DEADLINE_MAX_S * 1_000) {
     const message = `expiresAt is more than ${TASK_DEADLINE_MAX_S} s after createdAt`;
     return refuseForGood("E_REQUEST_INVALID", message, "expiresAt");
@@ -97,9 +97,9 @@ function checkCapacity({ entries, clockMs }: Ledger, nowMs: number): Refused | u
 /** The times needed to check the device's clock and an attempt's expiry, in ms since the epoch. */
 interface ClockFacts {
   readonly nowMs: number;
-  /** The latest time at which an attempt was accepted. */
+  /** The latest time at which the updater accepted a system upgrade. */
   readonly ledgerClockMs: number;
-  /** When the attempt was created, by the broker's clock. */
+  /** When the upgrade attempt was created, by the broker's clock. */
   readonly createdAtMs: number;
 }
 

@@ -42,8 +42,8 @@ export class SystemUpgradeMachine extends DurableMachine<Ledger, SystemEvent, Sy
   }
 
   /**
-   * Records the end of a run from an earlier boot. This must finish before the updater is READY, so that no client sees
-   * that run as still in progress.
+   * Records the end of a system upgrade from an earlier boot. This must finish before the updater is READY, so that no
+   * client sees that upgrade as still in progress.
    *
    * @returns a function that starts the remaining work
    */
@@ -77,7 +77,7 @@ export async function executeStep(
   signal: AbortSignal,
 ): Promise<SystemEvent> {
   const event = await runEffect(context, effect, signal);
-  // Try to release the boot fallback only if the run has failed. A run continues after `ConfigurePending` fails.
+  // Try to release the boot fallback only if the upgrade has failed. A failed `ConfigurePending` does not end it.
   if (event.kind !== "StepFailed" || effect.kind === "ConfigurePending") return event;
   // Leave the boot fallback alone during a shutdown. dpkg may still be running, and there is no time left to write to
   // the boot partition.
@@ -142,7 +142,7 @@ async function checkHost(context: StepContext, attemptId: string, signal: AbortS
   const problem = spaceProblem(await host.spaces());
   if (problem !== undefined) return failureEvent("DiskFull", problem);
   // Report pending work if the boot fallback is active, even if no package is unfinished. Someone may have finished the
-  // packages by hand, and the run must continue in order to release the fallback.
+  // packages by hand, and the upgrade must continue in order to release the fallback.
   if (unfinished.length === 0 && !isOnFallback) return { kind: "HostChecked", pending: false };
   return { kind: "HostChecked", pending: true, fallback: await fallback.activate(signal) };
 }
@@ -228,8 +228,8 @@ function isDiskError(error: unknown): error is FleetError {
 }
 
 /**
- * Converts a disk error, such as from a damaged boot partition, into a failure of the run. If the error propagated, the
- * updater would exit, and would hit the same error after each restart.
+ * Converts a disk error, such as from a damaged boot partition, into a failure of the upgrade. If the error propagated,
+ * the updater would exit, and would hit the same error after each restart.
  */
 function diskFailure(error: unknown): SystemEvent {
   if (!isDiskError(error)) throw error;

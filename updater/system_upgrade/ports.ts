@@ -16,7 +16,7 @@ export type StepResult<T = unknown> =
   | { readonly ok: false; readonly failure: UpgradeFailure };
 
 export interface PackageState {
-  /** Packages that are not in a final state: an earlier run was interrupted. */
+  /** Packages that an interrupted upgrade has left in an unfinished state. */
   readonly unfinished: readonly string[];
   /** Directories that an upgrade needs but cannot write to. */
   readonly readOnly: readonly string[];
@@ -34,7 +34,7 @@ export interface SourceProblems {
 
 export interface SimulatedUpgrade {
   readonly plan: UpgradePlan;
-  /** Total size of the archives. */
+  /** Total size of the upgrade's package archives. */
   readonly archiveBytes: number;
   /** Size of the archives that are not downloaded yet. */
   readonly downloadBytes: number;
@@ -83,7 +83,7 @@ export interface PackageManager {
   simulate(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult<SimulatedUpgrade>>;
   /** Fetches the archives. Those already downloaded are verified and kept. */
   download(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult>;
-  /** Configures packages that an interrupted run left unpacked. {@link upgrade} retries any that fail. */
+  /** Configures packages that an interrupted upgrade left unpacked. {@link upgrade} retries any that fail. */
   configure(attemptId: string, signal: AbortSignal): Promise<StepResult>;
   /** Upgrades every package. */
   upgrade(change: PackageChange, signal: AbortSignal): Promise<StepResult>;
@@ -104,7 +104,7 @@ export interface UpgradeHost {
 
 export interface FallbackState {
   readonly active: boolean;
-  /** Why there is no fallback, on a device that needs one. */
+  /** Why there is no boot fallback (a copy of the boot files), on a device that needs one. */
   readonly risk?: string;
 }
 
@@ -143,7 +143,7 @@ export interface CommandEnd {
 
 export interface UnitCommandRun extends CommandEnd {
   readonly stdout: string;
-  /** Absent if the command could not be started. */
+  /** The command's stderr. Absent if the command could not be started. */
   readonly stderr?: string;
   readonly succeeded: boolean;
 }

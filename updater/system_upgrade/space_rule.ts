@@ -12,14 +12,17 @@ import { UPGRADE_ROOT_RESERVE_BYTES, UPGRADE_VAR_RESERVE_BYTES } from "../../con
 const UPGRADE_BOOT_RESERVE_BYTES = 64 * 1_024 * 1_024;
 /** Allowance for growth of the next kernel and initrd, in percent. */
 export const BOOT_FILES_GROWTH_PERCENT = 10;
-/** Maximum disk bytes per archive byte: Debian's compression ratio, with old and new files present together. */
+/**
+ * Maximum disk space that an upgrade needs per byte of package archive. It allows for Debian's compression ratio, and
+ * for old and new files being on disk together.
+ */
 const UNPACKED_TO_ARCHIVE_MAX = 5;
 
 /** Paths to check. One that is missing or not a mount point counts towards its parent's file system. */
 export const SPACE_PATHS = ["/", "/usr", "/var", "/var/cache/apt/archives", "/boot", "/boot/firmware"] as const;
 export type SpacePath = (typeof SPACE_PATHS)[number];
 
-/** The size of one kernel on a boot path. */
+/** The disk space that one kernel's files take in a boot directory. */
 interface BootFiles {
   readonly kernelBytes: number;
   readonly initrdBytes: number;
@@ -30,12 +33,12 @@ export interface Space {
   readonly freeBytes: number;
   /** The file system's device number. Paths with the same number share their free space. */
   readonly device: number;
-  /** Set if the path holds kernels. */
+  /** The size of one kernel's files. Set only if the path holds kernels. */
   readonly boot?: BootFiles;
 }
 
 export interface UpgradeLoad {
-  /** Total size of the archives. */
+  /** Total size of the upgrade's package archives. */
   readonly archiveBytes: number;
   /** Size of the archives that are not downloaded yet. */
   readonly downloadBytes: number;
@@ -43,7 +46,7 @@ export interface UpgradeLoad {
   readonly kernels: number;
 }
 
-/** Space to leave free. */
+/** The disk space that an upgrade must leave free on each file system. */
 interface SpaceReserves {
   readonly rootBytes: number;
   readonly varBytes: number;
@@ -61,7 +64,7 @@ export const SPACE_RESERVES: SpaceReserves = {
 const KERNEL_FILES = ["vmlinu", "kernel", "System.map", "config-"] as const;
 const INITRD_FILES = ["initrd", "initramfs"] as const;
 
-/** Estimates one kernel from the largest file of each kind. Undefined if there is no kernel. */
+/** Estimates the size of one kernel from the largest boot file of each kind. Undefined if there is no kernel. */
 export function bootFilesOf(
   files: readonly { readonly name: string; readonly sizeBytes: number }[],
 ): BootFiles | undefined {

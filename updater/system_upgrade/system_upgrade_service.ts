@@ -36,13 +36,13 @@ export interface SystemUpgrades {
   /** Why system upgrades are disabled until root repairs the device. */
   readonly ledgerProblem?: string | undefined;
   /**
-   * Starts an attempt at most once. `document` is the attempt before decoding. The attempt's digest is computed from
-   * it, and so also covers fields that this updater does not know.
+   * Starts a system upgrade attempt at most once. `document` is `attempt` before decoding. The attempt's digest is
+   * computed from `document`, and so also covers fields that this updater does not know.
    */
   request(attempt: SystemUpgradeAttempt, document: unknown): Promise<SystemUpgradeAnswer>;
   /** Resumes the work that recovery found. Call it once the updater is READY. */
   proceed(): void;
-  /** Recreates missing reserve slots, unless an upgrade is in progress. */
+  /** Preallocates any missing disk space for the ledger's writes, unless an upgrade is in progress. */
   refillReserve(): Promise<void>;
   /** Resolves when the work in progress has finished. */
   settled(): Promise<void>;
@@ -52,7 +52,10 @@ export interface SystemUpgrades {
 
 interface ServiceOptions extends SystemMachineOptions {
   readonly deviceId: string | undefined;
-  /** Shared with agent upgrades. Held from the decision to admit an attempt until its record is durable. */
+  /**
+   * The lock that system upgrades share with agent upgrades. It is held from the decision to accept an upgrade until
+   * that upgrade is recorded on disk.
+   */
   readonly lock: Mutex;
   readonly agentSide: () => { readonly active: boolean; readonly quarantined: boolean };
   readonly isRebooting?: () => boolean;
@@ -164,9 +167,9 @@ export const NO_SYSTEM_UPGRADES: SystemUpgrades = disabledSystemUpgrades(
 interface OpenOptions extends Omit<ServiceOptions, "record" | "store" | "context" | "boot"> {
   readonly fs: FileSystem;
   readonly paths: ManagedPaths;
-  /** Null on a device that cannot run apt. */
+  /** The adapters that the upgrade's steps use. Null on a device that cannot run apt. */
   readonly context: StepContext | null;
-  /** Null if the system has no boot id. */
+  /** Identifies the current boot. Null if the system has no boot id. */
   readonly boot: BootFacts | null;
 }
 

@@ -73,7 +73,7 @@ export type SystemEvent =
 export type SystemEffect =
   /** Check for writable file systems and unfinished packages, remove old kernels, then check free space. */
   | { readonly kind: "CheckHost"; readonly attemptId: string }
-  /** Run `dpkg --configure -a` for the packages that an earlier run left unconfigured. */
+  /** Run `dpkg --configure -a` for the packages that an earlier upgrade left unconfigured. */
   | { readonly kind: "ConfigurePending"; readonly attemptId: string }
   | { readonly kind: "RefreshIndex" }
   /**
@@ -97,7 +97,7 @@ export interface BootFacts {
   readonly kernel: string;
 }
 
-/** The next state of a run, and the fields that change with it. */
+/** The next state of a system upgrade, and the fields that change with it. */
 export interface RunMove
   extends Partial<Pick<LedgerRun, "step" | "reason" | "touched" | "mayRemove" | "skippedSources" | "summary">> {
   readonly phase: SystemUpgradePhase;
@@ -109,7 +109,8 @@ type LedgerWithRun = Ledger & { readonly run: LedgerRun };
 type State = Rows<LedgerWithRun, SystemEvent, RunMove>;
 
 const CHECKING: State = {
-  // Set `touched` before configuring pending packages, because their maintainer scripts can change the system.
+  // Mark the system as changed (`touched`) before configuring pending packages, because their maintainer scripts can
+  // change it.
   HostChecked: ({ run }, { pending, fallback }) =>
     pending
       ? { phase: "checking", step: "configuring", touched: true, summary: withFallback(run.summary, fallback) }
@@ -139,7 +140,7 @@ const SIMULATING: State = {
     const { upgraded, installed, removed, kept, downloadBytes, rebootDue, bootRisks = [] } = event;
     const summary = { ...run.summary, upgraded, installed, removed, kept, downloadedBytes: downloadBytes };
     const plan = { summary, mayRemove: removed.count > 0 };
-    // `run.touched` means that this run found an earlier upgrade unfinished. Continue in that case too, because apt's
+    // Here, `run.touched` means that an earlier upgrade was found unfinished. Continue in that case too, because apt's
     // counts omit packages that were left unconfigured.
     if (changesPackages(summary) || run.touched) {
       // `withRisks` overwrites any earlier reason why there is no boot fallback. That reason is obsolete, because the
@@ -167,7 +168,8 @@ const UPGRADING: State = {
 };
 
 const AUDITING: State = {
-  // Record `rebooting` before the reboot. Otherwise the updater would treat the run as interrupted in the next boot.
+  // Record `rebooting` before the reboot. Otherwise the updater would treat the upgrade as interrupted in the next
+  // boot.
   PackagesAudited: ({ run }) => ({ phase: "rebooting", summary: withFallback(run.summary, { active: false }) }),
   StepFailed: fail,
 };
@@ -241,7 +243,10 @@ function enter(record: Ledger): SystemOutcome {
   return record.run === null ? { record } : { record, effect: stateOf(record.run).effect };
 }
 
-/** Ends a run in which every step went well. If it skipped a source, the device may still lack updates. */
+/**
+ * Ends a system upgrade in which every step went well. It still fails if it skipped an apt source, because the device
+ * may lack updates.
+ */
 function finish({ skippedSources }: LedgerRun, reason: SystemUpgradeReason): RunMove {
   if (skippedSources === undefined) return { phase: "succeeded", reason };
   return { phase: "failed", failure: skippedSourcesFailure(skippedSources) };
@@ -271,7 +276,10 @@ function clearOwedReboot(ledger: Ledger, bootId: string): Ledger {
   return rebootOwedBootId === undefined || rebootOwedBootId === bootId ? ledger : cleared;
 }
 
-/** Returns the ledger with a new run for this attempt. Once that ledger is on disk, the attempt never starts again. */
+/**
+ * Returns the ledger with this system upgrade attempt recorded as started. Once that ledger is on disk, the attempt
+ * never starts again.
+ */
 export function beginRun(ledger: Ledger, event: Timed<Extract<SystemEvent, { kind: "AttemptAccepted" }>>): Ledger {
   const at = new Date(event.atMs).toISOString();
   const clockMs = Math.max(ledger.clockMs, event.atMs);
@@ -283,7 +291,7 @@ export function beginRun(ledger: Ledger, event: Timed<Extract<SystemEvent, { kin
     bootId: event.bootId,
     startedAt: at,
     updatedAt: at,
-    // Checking starts immediately, so one write records both phases.
+    // The phase `checking` follows `accepted` immediately, so one write records both.
     transitions: [{ phase: "accepted", at }, { phase: "checking", at }],
     touched: false,
     mayRemove: false,
@@ -292,7 +300,7 @@ export function beginRun(ledger: Ledger, event: Timed<Extract<SystemEvent, { kin
   return { ...ledger, clockMs, run, entries: dropExpired(ledger.entries, clockMs) };
 }
 
-/** Moves a run to its next state. If the run has ended, also adds its outcome to the ledger's `entries`. */
+/** Moves a system upgrade to its next state. If it has ended, also adds its outcome to the ledger's `entries`. */
 export function moveRun(ledger: Ledger, now: LedgerRun, atMs: number, { failure, ...move }: RunMove): Ledger {
   const { phase } = move;
   const entered = defined({
@@ -313,8 +321,8 @@ export function moveRun(ledger: Ledger, now: LedgerRun, atMs: number, { failure,
     ...ledger,
     run,
     entries: isTerminalSystemPhase(phase) ? withEntry(ledger.entries, run) : ledger.entries,
-    // A run that has touched packages leaves a reboot owed until it succeeds. Even after a failure, the running system
-    // no longer matches the installed packages.
+    // Once an upgrade has touched packages, a reboot stays due until the upgrade succeeds. Even after a failure, the
+    // running system no longer matches the installed packages.
     rebootOwedBootId: run.touched && phase !== "succeeded" ? run.bootId : ledger.rebootOwedBootId,
   });
 }
@@ -323,6 +331,6 @@ function withEntry(entries: readonly LedgerEntry[], run: LedgerRun): LedgerEntry
   const { attempt: { attemptId, expiresAt }, digest: attemptDigest, phase, startedAt, updatedAt: at } = run;
   const reason = reasonOfRun(run) ?? "Internal";
   const others = entries.filter((entry) => entry.attemptId !== attemptId);
-  // The updater accepts an attempt only if the ledger has room for its entry.
+  // The updater accepts an upgrade only if the ledger has room to record its outcome.
   return [...others, { attemptId, attemptDigest, phase, reason, startedAt, at, expiresAt }].slice(-LEDGER_ENTRIES_MAX);
 }

@@ -106,7 +106,7 @@ export class AgentOutput {
   }
 
   /**
-   * Starts an empty file for a new process and keeps the old one as `.previous`.
+   * Starts an empty output file for a new agent process, and keeps the old file as `.previous`.
    *
    * @param use Gets an append-only descriptor, which is closed afterwards, or null if the file cannot be created
    */

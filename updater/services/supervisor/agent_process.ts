@@ -43,7 +43,7 @@ export class SpawnError extends Error {
   }
 }
 
-/** Errno names of a machine that lacks resources. */
+/** The errno names that mean that the machine is short of resources. */
 const RESOURCES = new Set(["EAGAIN", "ENOMEM", "EMFILE", "ENFILE"]);
 
 function spawnError(program: string, error: unknown): SpawnError {
@@ -108,7 +108,7 @@ export function adoptAgent(identity: ProcessIdentity, clock: Clock): AgentProces
   return { pid, startTicks, exited, release: () => watching.abort() };
 }
 
-/** One run of the agent and the state that it has reported. */
+/** One agent process, from its start to its exit, and the state that it has reported. */
 export class AgentRun {
   readonly process: AgentProcess;
   readonly invocationId: string;
@@ -147,7 +147,7 @@ export class AgentRun {
     return this.#aliveMs;
   }
 
-  /** Applies a notification. @returns false if it is not from this run's main process */
+  /** Applies an `sd_notify` message. @returns false if it is not from this agent's main process */
   applyNotification(notification: Notification, nowMs: number): boolean {
     const { mainPid, ready, status, watchdog } = notification;
     // Ignore another pid's notification: the previous agent may still send some while it exits and this one starts.

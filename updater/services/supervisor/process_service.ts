@@ -76,7 +76,7 @@ class ProcessServiceAdapter implements ProcessService {
   readonly #record: ProcessRecordFile;
   readonly #inbox: NotifyInbox;
   #supervision: Supervision | null = null;
-  /** How often this updater process has started the agent, for the agent's vitals. */
+  /** How many times this updater process has started the agent. The agent derives its restart count from it. */
   #starts = 0;
   #stopping: Promise<StopOutcome> | null = null;
   /** Whether the last stop of the agent needed SIGKILL. */

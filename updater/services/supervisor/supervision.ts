@@ -18,7 +18,7 @@ import { type AgentRun, type ProcessExit, SpawnError } from "./agent_process.ts"
 interface SupervisionContext {
   /** Starts the currently selected binary. @throws {SpawnError} */
   launch(): Promise<AgentRun>;
-  /** Terminates what is left of a run, and any stray agent processes. */
+  /** Terminates what is left of an agent's process group, and any stray agent processes. */
   clear(run: AgentRun | null): Promise<Termination>;
   flushNotifications(): Promise<void>;
   outputTail(): Uint8Array;
@@ -66,7 +66,7 @@ export class Supervision {
     return this.#phase;
   }
 
-  /** The current run, or the last one. */
+  /** The current or last agent process, with the state that it has reported. */
   get run(): AgentRun | null {
     return this.#run;
   }
@@ -92,7 +92,7 @@ export class Supervision {
     return promise;
   }
 
-  /** Stops supervising and leaves the agent running. Pending starts resolve with `outcome`. */
+  /** Stops supervising and leaves the agent running. Callers that are waiting for a start get `outcome`. */
   end(outcome: StartOutcome): void {
     this.#ending.abort();
     this.#pause.abort();
@@ -115,13 +115,17 @@ export class Supervision {
       this.#phase = "restarting";
       this.#restarts++;
       this.#pause = new AbortController();
-      // A requested start skips the restart delay.
+      // Skip the restart delay if a caller is waiting for the agent to start.
       if (this.#waiting.size === 0) await pause(clock, restartDelayMs, this.#pause.signal);
       log.debug("agent restarting", { restarts: this.#restarts });
     }
   }
 
-  /** Starts the agent and resolves pending starts. @returns whether it became ready */
+  /**
+   * Starts the agent, and gives the outcome to the callers that wait for it.
+   *
+   * @returns whether the agent became ready
+   */
   async #start(): Promise<boolean> {
     this.#phase = "starting";
     const outcome = await this.#launchAndAwaitOutcome();
@@ -229,7 +233,9 @@ function spawnFailure(error: unknown): StartOutcome {
 
 type Failed = Extract<StartOutcome, { kind: "failed" }>;
 
-/** systemd treats these as a clean exit, so before READY they are a protocol failure, like exit code 0. */
+/**
+ * Signals that systemd treats as a clean exit. Before READY they are therefore a protocol failure, like exit code 0.
+ */
 const CLEAN_SIGNALS: ReadonlySet<string> = new Set(["SIGHUP", "SIGINT", "SIGTERM", "SIGPIPE"]);
 
 /** systemd's `$SERVICE_RESULT` for a `Type=notify` service that exits before READY (systemd.exec(5)). */

@@ -34,7 +34,10 @@ export function jobEndOf(exitCode: number, message: string): JobEnd {
   return { kind: exitCode >= EXIT_REFUSED_MIN ? "refused" : "failed", message };
 }
 
-/** Results caused by the process or its environment. Any other result says nothing about the binary. */
+/**
+ * The values of a unit's `Result` that the process or its environment causes. Any other value says nothing about the
+ * binary.
+ */
 const VERDICTS: readonly StartResult[] = [
   "protocol",
   "exit-code",
@@ -69,7 +72,7 @@ function processEnd(result: StartResult, unit: UnitProperties): Pick<Failed, "ex
 
 interface StartFacts {
   readonly job: JobEnd;
-  /** The unit right after the job, before anything stops it; null if systemd did not answer. */
+  /** The unit's state right after the job, before anything stops the unit. Null if systemd did not answer. */
   readonly unit: UnitProperties | null;
   /** Whether the whole system is stopping. */
   readonly systemStopping: boolean;

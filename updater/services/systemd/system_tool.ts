@@ -77,7 +77,7 @@ export function systemctl(
   return tool("systemctl", ["--no-ask-password", "--no-pager", ...args], timeoutMs, signal);
 }
 
-/** The stdout of a successful run; null for any other, whose output may be incomplete. */
+/** Returns a tool's stdout if the tool succeeded. Otherwise returns null, because the output may be incomplete. */
 export function successfulOutput(run: ToolRun): string | null {
   return run.end === "exit" && run.exitCode === 0 ? new TextDecoder().decode(run.stdout) : null;
 }

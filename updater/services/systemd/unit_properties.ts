@@ -28,24 +28,24 @@ type ExecCode = "none" | "exited" | "killed" | "dumped";
 export interface UnitProperties {
   readonly active: ActiveState;
   readonly sub: string;
-  /** How the last run ended: `success`, `exit-code`, `timeout` and so on. */
+  /** systemd's `Result` for the unit's last start: `success`, `exit-code`, `timeout` and so on. */
   readonly result: string;
   /** The pid of the unit's main process, or 0 if there is none. */
   readonly mainPid: number;
-  /** The main process of the last start, even if it has exited; 0 if there was none. */
+  /** The pid of the main process from the unit's last start, even if it has exited. 0 if there was none. */
   readonly execPid: number;
   readonly execCode: ExecCode;
-  /** Exit code, or number of the signal. */
+  /** The main process's exit code, or the number of the signal that killed it. */
   readonly execStatus: number;
-  /** The last `STATUS=`; empty when there is none. */
+  /** The service's last `STATUS=` notification, or empty if there is none. */
   readonly statusText: string;
   /** systemd's id for the unit's latest run. Empty if the unit has never started. */
   readonly invocationId: string;
-  /** Automatic restarts since the last start by a job. */
+  /** The number of automatic restarts since the unit was last started explicitly, by a systemd job. */
   readonly restarts: number;
-  /** Path below the root of the control groups; empty when there is none. */
+  /** The path of the unit's control group, below the cgroup root. Empty if the unit has none. */
   readonly controlGroup: string;
-  /** Whether the conditions of the last start were met, or none was checked. */
+  /** Whether the unit's `Condition…=` settings were met at its last start. Also true if none was checked. */
   readonly conditionMet: boolean;
 }
 

@@ -47,7 +47,7 @@ const SETTINGS = [
   "APT::Get::allow-remove-essential=false",
   "APT::Get::allow-change-held-packages=false",
   "APT::Get::force-yes=false",
-  // An interrupted run might upgrade just one of two packages that need matching versions. apt then refuses to work
+  // An interrupted upgrade might install just one of two packages that need matching versions. apt then refuses to work
   // without `Fix-Broken`. The option has no effect on a healthy system.
   "APT::Get::Fix-Broken=true",
   // Remove only what the upgrade itself replaces.
@@ -202,9 +202,9 @@ export function fetchedFilesCommand(folder: string): CommandWords {
 }
 
 /**
- * Another apt may refresh the index after the simulation and so change the plan. This hook checks the final plan (`NAME
- * … ACTION` lines) for protected removals just before dpkg runs, even if the updater is gone. A package that is removed
- * and installed under the same name does not count.
+ * An apt hook, in awk, that refuses to remove a protected package. It checks the final plan (`NAME … ACTION` lines)
+ * just before dpkg runs, even if the updater is gone. Another apt may have changed that plan by refreshing the index
+ * after the simulation. A package that is removed and installed under the same name does not count.
  */
 const GUARD = [
   `$NF == "**REMOVE**" && $1 ~ /${PROTECTED_REGEXP}/ { going[$1] = 1 }`,
@@ -229,7 +229,7 @@ export function upgradeCommand(lockTimeoutS: number, mayRemove: boolean, selecti
   ]);
 }
 
-/** Configures the packages that an interrupted run left unpacked. */
+/** Configures the packages that an interrupted upgrade left unpacked. */
 export function configureCommand(lockTimeoutS: number): CommandWords {
   return afterLock("dpkg --configure", DPKG_LOCK, lockTimeoutS, ["dpkg", ...DPKG_FORCE, "--configure", "-a"]);
 }

@@ -86,7 +86,9 @@ import { hiddenFetchErrors, sourcesToSkip, unusableSources } from "./unusable_so
 export const APT_SIMULATE_TIMEOUT_MS = 10 * 60_000;
 /** Timeout for removing old kernels, in ms: each one regenerates the boot menu, possibly on an SD card. */
 const KERNELS_TIMEOUT_MS = 20 * 60_000;
-/** Maximum number of fetches in a row that bring nothing: a syncing mirror is consistent again within a minute. */
+/**
+ * Maximum number of consecutive fetches that make no progress. A syncing mirror is consistent again within a minute.
+ */
 export const APT_FETCH_TRIES_MAX = 4;
 
 interface AptPackageManagerOptions {
@@ -102,7 +104,7 @@ interface AptPackageManagerOptions {
 const STATE_MODE = 0o700;
 /** apt's exit code for an error that it has reported. */
 const APT_FAILED = 100;
-/** The source that `install.sh --apt-repository` writes. */
+/** The apt source file that `install.sh --apt-repository` writes. */
 const FLEET_SOURCE = "/etc/apt/sources.list.d/harmony-fleet.sources";
 /** The Deno runtime, on a device whose programs are script builds rather than compiled. */
 const RUNTIME = "/usr/lib/harmony-fleet/deno";
@@ -154,7 +156,8 @@ export class AptPackageManager implements PackageManager {
   async refresh(signal: AbortSignal): Promise<StepResult<SourceProblems>> {
     const result = await this.#fetch("refresh", refreshCommand(), this.#refreshTimeoutMs, signal);
     if (!result.ok) return result;
-    // Delete outdated package archives, so that those from unfinished runs do not pile up. Keep current ones for reuse.
+    // Delete outdated package archives, so that those from unfinished upgrades do not pile up. Keep current ones for
+    // reuse.
     await this.#clean("outdated", signal);
     const targets = await this.#options.command(indexFilesCommand(), APT_LOOK_TIMEOUT_MS, signal);
     return targets.succeeded && targets.stdout.trim() === "" ? done({ withoutSources: true }) : result;
@@ -300,7 +303,7 @@ export class AptPackageManager implements PackageManager {
       const result = await this.#change("upgrade", attemptId, unit, words, signal, KERNELS_TIMEOUT_MS);
       if (result.ok) log.info("old kernels removed", { packages: names, unit });
       else log.warn("old kernels not removed", { packages: names, unit, error: result.failure.error });
-      // Delete the unit's stored result, so that old kernels can be removed again in this attempt.
+      // Delete the unit's stored result, so that old kernels can be removed again during the same upgrade.
       await this.#options.fs.remove(this.#statePath(unit));
     } catch (error) {
       signal.throwIfAborted();
@@ -437,7 +440,7 @@ export class AptPackageManager implements PackageManager {
     return `${this.#options.paths.systemUpgradeDirectory}/${unit.replace(/\.service$/, "")}`;
   }
 
-  /** Removes result files left by other attempts. */
+  /** Removes the result files that other upgrade attempts have left. */
   async #forgetOthers(attemptId: string): Promise<void> {
     const { fs, paths: { systemUpgradeDirectory } } = this.#options;
     for (const name of await fs.list(systemUpgradeDirectory)) {

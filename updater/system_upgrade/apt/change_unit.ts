@@ -20,11 +20,11 @@ import { commonUnitArguments, UNIT_STARTS_MAX, UPGRADE_UNIT_POLL_MS } from "./un
 
 /** Time between TERM and KILL after a timeout, in ms, so that dpkg can finish the current package. */
 export const APT_KILL_GRACE_MS = 30_000;
-/** Maximum size of the result that the unit leaves, in bytes. */
+/** Maximum size of the file in which the transient unit records its result, in bytes. */
 const UPGRADE_RESULT_MAX_BYTES = 64;
 
 export interface UnitChange {
-  /** The name of the transient systemd unit. It is unique to the attempt and the step. */
+  /** The name of the transient systemd unit. It is unique to the upgrade attempt and the step. */
   readonly unit: string;
   /** Where the unit leaves its result. */
   readonly statePath: string;
@@ -70,13 +70,13 @@ if mountpoint -q /boot/firmware; then sync -f /boot/firmware; fi
 printf '%-63s\\n' "$code $why" 1<>"$state"
 sync "$state"`;
 
-/** Exit code of timeout(1) after TERM. After KILL, the script reports `late`. */
+/** Exit code of timeout(1) if it ended the command with TERM. If KILL was needed, the unit's script reports `late`. */
 const TIMEOUT_CODE = 124;
 /** The shell reports a command that a signal killed with an exit code of 128 plus the signal number. */
 const SIGNAL_CODES = 128;
 /** How long after the script's own timeout systemd stops the unit, in ms. */
 const MARGIN_MS = 5 * APT_KILL_GRACE_MS;
-/** Journal lines to search: apt's errors are buried in dpkg's output. */
+/** How many lines of the systemd journal to search for apt's errors, which are buried in dpkg's output. */
 const JOURNAL_LINES = 200;
 
 function seconds(ms: number): string {
@@ -216,7 +216,8 @@ class Change {
     const { tool } = this.#context;
     const run = await tool("systemd-run", unitArguments(this.#change), SYSTEM_TOOL_TIMEOUT_MS, signal);
     signal.throwIfAborted();
-    // If the unit is running after all, the previous updater started it just before it exited.
+    // `systemd-run` can fail although the unit is running: the previous updater may have started it just before
+    // exiting.
     const refused = run.end === "exit" && run.exitCode !== 0 && !await this.#isRunning(signal);
     return refused ? `systemd cannot start ${unit}: ${run.message}` : undefined;
   }
@@ -231,7 +232,10 @@ class Change {
   }
 }
 
-/** Runs a change, or waits for one already started in this boot. The signal ends the wait, never the change. */
+/**
+ * Runs a command that changes packages, or waits for it if it has already started in this boot. The signal ends the
+ * wait, never the command.
+ */
 export function runChange(context: ChangeContext, change: UnitChange, signal: AbortSignal): Promise<ChangeEnd> {
   return new Change(context, change).run(signal);
 }

@@ -34,7 +34,7 @@ interface Rule {
 /** Rules that map apt's and dpkg's output to failure reasons. The first rule that matches any line wins. */
 const RULES: readonly Rule[] = [
   { pattern: /^refused: the upgrade would remove /, reason: "ProtectedRemoval", steps: ["upgrade"] },
-  // These come before the lock rule, because a full or read-only disk also causes lock errors.
+  // The two disk rules come before the lock rule, because a full or read-only disk also causes lock errors.
   { pattern: /No space left on device|don't have enough free space/, reason: "DiskFull" },
   { pattern: /Read-only file system/, reason: "ReadOnlyFileSystem" },
   {
@@ -140,11 +140,11 @@ export function commandReportOf(end: CommandEnd, linesMax: number): CommandRepor
 export interface CommandFailure extends CommandEnd {
   /** Whether the command's systemd unit ended without leaving a result. */
   readonly lost?: boolean;
-  /** Whether the system is shutting down, which is then taken as the cause. */
+  /** Whether the system is shutting down. If so, the failure is blamed on the shutdown. */
   readonly systemStopping?: boolean;
 }
 
-/** Signals sent from outside, as opposed to crashes. */
+/** Signals which mean that the command was killed from outside, and did not crash. */
 const ENDING: ReadonlySet<string> = new Set(["SIGHUP", "SIGINT", "SIGKILL", "SIGTERM"]);
 
 /** Classifies a failure by how the command ended and, failing that, by its output. */

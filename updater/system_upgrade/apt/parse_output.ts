@@ -59,7 +59,7 @@ export function parseArchives(output: string): PlannedArchive[] {
   });
 }
 
-/** dpkg's desired action, status and reinstall flag, then the name. */
+/** Matches a package's line in the audit output: dpkg's desired action, status and reinstall flag, then the name. */
 const PACKAGE = /^[a-z][A-Za-z][ R](\S+)$/;
 
 /** Unfinished packages, from the output of `auditCommand`. Any other line is attributed to `dpkg` itself. */

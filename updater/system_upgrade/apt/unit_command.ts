@@ -45,7 +45,7 @@ export function commonUnitArguments(unit: string, description: string): string[]
     `--unit=${unit}`,
     `--description=${description}`,
     "--property=Type=exec",
-    // A device that runs out of memory must not lose dpkg first.
+    // If memory runs out, the OOM killer must not pick dpkg first.
     "--property=OOMScoreAdjust=-500",
     ...Object.entries(APT_ENVIRONMENT).map(([name, value]) => `--setenv=${name}=${value}`),
   ];

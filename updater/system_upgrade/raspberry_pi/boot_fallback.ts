@@ -58,7 +58,7 @@ interface PiBootFallbackOptions {
 const PARTITION = "/boot/firmware";
 const FOLDER = `${PARTITION}/${FALLBACK_FOLDER}`;
 const CONFIG = `${PARTITION}/config.txt`;
-/** Debian's hook appends this file to each `config.txt` that it writes. */
+/** The file that Debian's kernel hook appends to each `config.txt` that it writes. */
 const DEBIAN_CONFIG = "/etc/default/raspi-firmware-custom";
 const COMPATIBLE = "/sys/firmware/devicetree/base/compatible";
 
