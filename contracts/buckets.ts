@@ -102,8 +102,8 @@ const LOGINS_DEVICE_BYTES = 2 * 1_024;
 /** Maximum size of a document in `device-settings`, in bytes: room for a few CA certificates. */
 const SETTINGS_MAX_BYTES = 32 * 1_024;
 /**
- * Bytes budgeted for a device's package list and its digest. A server's list has 3 to 10 KB, and that of a kiosk with a
- * desktop about 25.
+ * Bytes budgeted for a device's package list and its digest. A server's list takes 3 to 10 KB, and that of a kiosk with
+ * a desktop about 25 KB.
  */
 const PACKAGES_DEVICE_BYTES = 32 * 1_024;
 
@@ -187,7 +187,8 @@ export function documentMaxBytes(name: BucketName): number {
 export const SERVER_MOVE_KEY = "servers";
 
 /**
- * Key in the buckets that hold one document per device: info, heartbeat, intent, status and groups.
+ * A device's key in the buckets that hold one document per device: its info, heartbeat, upgrade order (intent), upgrade
+ * status and groups.
  *
  * @param deviceId A validated device id
  */
@@ -214,7 +215,7 @@ export function desiredStateFilter(deviceId: string): string {
 }
 
 /**
- * Key of a device's generation in `desired-state`.
+ * Key in `desired-state` of the document that says how many entries a device has (its generation).
  *
  * @param deviceId A validated device id
  */
@@ -261,10 +262,11 @@ export function systemUpgradeFilter(deviceId: string): string {
 }
 
 /**
- * Key of a device's attempt of a run in `system-upgrade-intent`, and of its status in `system-upgrade-status`.
+ * Key of a device's part in a task run: of its order (the attempt) in `system-upgrade-intent`, and of its status in
+ * `system-upgrade-status`.
  *
  * @param deviceId A validated device id
- * @param runId UID of the run, which is the attempt's id
+ * @param runId UID of the task run, which is also the attempt's id
  */
 export function systemUpgradeKey(deviceId: string, runId: string): string {
   return `${deviceId}.${runId}`;
@@ -281,16 +283,16 @@ export function meteringKey(deviceId: string): string {
 }
 
 /**
- * Key filter for all of a run's entries in `system-upgrade-intent` or `system-upgrade-status`.
+ * Key filter for all of a task run's entries in `system-upgrade-intent` or `system-upgrade-status`.
  *
- * @param runId UID of the run
+ * @param runId UID of the task run
  */
 export function runFilter(runId: string): string {
   return `*.${runId}`;
 }
 
 /**
- * Splits a key into device and run; null when it does not have exactly two tokens.
+ * Splits a key into a device id and a task run's UID. Returns null unless the key has exactly two tokens.
  *
  * @param key A key of `system-upgrade-intent` or `system-upgrade-status`
  */
@@ -300,9 +302,10 @@ export function splitSystemUpgradeKey(key: string): { readonly deviceId: string;
 }
 
 /**
- * Key of a run's manifest in `task-plan`, and of its record in `task-history`. It is created once and never reused.
+ * Key of a task run's manifest in `task-plan`, and of its record in `task-history`. The key is created once and never
+ * reused.
  *
- * @param runId UID of the run
+ * @param runId UID of the task run
  */
 export function runKey(runId: string): string {
   return runId;
@@ -320,11 +323,11 @@ export function planChunkKey(runId: string, nonce: string, index: number): strin
 }
 
 /**
- * Key of a list of left out devices in `task-plan`.
+ * Key in `task-plan` of a list of the devices that were left out of a task run.
  *
- * @param runId UID of the run
- * @param nonce Nonce of the planner; null for the first list of a run that failed during planning, which has no
- *   manifest to record the nonce
+ * @param runId UID of the task run
+ * @param nonce Random id that is new each time the run is planned. Null for the first list of a run that failed during
+ *   planning, because such a run has no manifest to record the nonce
  * @param index Counts from 0
  */
 export function leftOutKey(runId: string, nonce: string | null, index: number): string {

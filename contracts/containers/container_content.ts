@@ -104,8 +104,8 @@ export function containerContent(container: WorkloadContainer): ContainerContent
 }
 
 /**
- * The content of `limits`, `healthCheck` and `secrets`. Unused fields are omitted, so that containers created before
- * these fields existed keep their digests.
+ * Returns a container's `limits`, `healthCheck` and `secrets` with their defaults filled in. Unused fields are omitted,
+ * so that containers created before these fields existed keep their digests.
  */
 function limitsHealthAndSecrets(
   { healthCheck, limits = {}, secrets = [] }: WorkloadContainer,

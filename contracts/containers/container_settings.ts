@@ -41,10 +41,11 @@ export const FILES_MAX = 128;
 /** Maximum length of a file's content and of `packedFiles`, in characters. It leaves room for the rest of a workload. */
 export const FILE_MAX_CHARS = WORKLOAD_MAX_BYTES - 8 * 1_024;
 /**
- * Maximum size of a file that is compressed by itself, in bytes. Podman stores files as secrets, and has this limit.
+ * Maximum uncompressed size of a file that is gzipped individually, in bytes. Podman stores files as secrets, and has
+ * this limit for them.
  */
 export const GZIP_FILE_MAX_BYTES = 511_999;
-/** Maximum number of devices, sysctls, tmpfs mounts, extra hosts and variables from the device, each per container. */
+/** Maximum number of items in each of a container's `devices`, `sysctls`, `tmpfs`, `extraHosts` and `deviceEnv`. */
 const SETTINGS_MAX = 32;
 /** Maximum length of a host name, in characters (RFC 1035). */
 const HOST_NAME_MAX_CHARS = 253;

@@ -355,7 +355,7 @@ const workload = refined(
     return value;
   },
 );
-/** Decodes the workload of a deployment, which fits a desired-state entry. */
+/** Decodes the workload of a deployment, and limits its size so that it fits into a desired-state entry. */
 export const podmanV0: Decoder<PodmanV0> = described(
   `The workload, run by Podman. At most ${WORKLOAD_MAX_BYTES} bytes as JSON.`,
   boundedJson(workload, WORKLOAD_MAX_BYTES),

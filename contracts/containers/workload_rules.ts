@@ -72,8 +72,8 @@ function portProblems({ containers }: PodmanV0, path: string): FleetError[] {
 const SOCKET_DIRECTORIES = ["/run/podman", "/run/user"];
 
 /**
- * Paths that no container may mount. Containers run as the agent's user, so the configuration would give them the
- * device's login, and the sockets would let them reach the updater or escape the container.
+ * Returns the paths that no container may mount. Containers run as the agent's user, so they could read the device's
+ * login from the agent's configuration, and use the sockets to reach the updater or escape the container.
  */
 export function protectedPaths(root = ""): readonly string[] {
   const { agentConfig, agentLink, agentStateDirectory, binariesDirectory, runDirectory } = managedPaths(root);

@@ -21,9 +21,9 @@ export type FailureClass = (typeof FAILURE_CLASSES)[number];
 
 /** Options of a {@link FleetError}. */
 export interface FleetErrorOptions {
-  /** Stable machine-readable code, `E_SNAKE`. */
+  /** A stable, machine-readable code, such as `E_DECODE`. */
   readonly code: string;
-  /** What the caller may do. Default `permanent`. */
+  /** Whether the caller may retry, needs different input, or must exit. Default `permanent`. */
   readonly retry?: RetryClass;
   /** How the failure is classified when it ends an upgrade. Default `internal`. */
   readonly failureClass?: FailureClass;
@@ -35,11 +35,11 @@ export interface FleetErrorOptions {
 
 /** A typed error with a stable code; the message is one clear line without a final period. */
 export class FleetError extends Error {
-  /** The class, for logs that see only names. */
+  /** The name of the error class, for logs that see only names. */
   override readonly name = "FleetError";
-  /** Stable machine-readable code, `E_SNAKE`. */
+  /** A stable, machine-readable code, such as `E_DECODE`. */
   readonly code: string;
-  /** What the caller may do. */
+  /** Whether the caller may retry, needs different input, or must exit. */
   readonly retry: RetryClass;
   /** How the failure is classified when it ends an upgrade. */
   readonly failureClass: FailureClass;

@@ -68,8 +68,8 @@ export const sha256Hex: Decoder<string> = text({
 });
 
 /**
- * Matches a time whose day exists in every month. It spares nearly every timestamp the costly round trip through
- * `Date`.
+ * Matches a valid time on days 1 to 28, which every month has. Such a timestamp needs no costly check with `Date`, and
+ * nearly all timestamps match.
  */
 const PLAINLY_VALID = /^\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|1\d|2[0-8])T(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d/;
 

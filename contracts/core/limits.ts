@@ -23,7 +23,7 @@ export const HTTPS_CONNECT_TIMEOUT_MS = 15 * SECOND_MS;
  * unless another upgrade attempt replaces it.
  */
 export const HTTPS_REQUEST_TIMEOUT_MS = 5 * MINUTE_MS;
-/** Maximum size of an artifact, in bytes; an attempt can only lower it. */
+/** Maximum size of an artifact, in bytes. An upgrade attempt can set a lower limit, but not a higher one. */
 export const ARTIFACT_MAX_BYTES = 100 * MIB;
 /** Longest artifact URL, in characters: below every common proxy's and server's request-line limit of 8 KiB. */
 export const ARTIFACT_URL_MAX_CHARS = 2_048;
@@ -76,13 +76,13 @@ export const UPDATER_START_BOUND_MS: number = 4 * MINUTE_MS + 15 * SECOND_MS;
 
 // ---- Updater socket ----
 
-/** Time a client has to send its request, in ms. */
+/** How long a client of the updater's socket has to send its request, in ms. */
 export const SOCKET_READ_TIMEOUT_MS = 10 * SECOND_MS;
-/** Time to answer a status request, in ms. */
+/** How long the updater has to answer a status request on its socket, in ms. */
 export const SOCKET_STATUS_TIMEOUT_MS = 15 * SECOND_MS;
-/** How long a status request may wait for the state to change, in ms. */
+/** How long a status request on the updater's socket may wait for the state to change, in ms. */
 export const SOCKET_WATCH_MS = 10 * MINUTE_MS;
-/** Time to answer an upgrade request, in ms. */
+/** How long the updater has to answer an upgrade request on its socket, in ms. */
 export const SOCKET_UPGRADE_TIMEOUT_MS = 20 * MINUTE_MS;
 /** Maximum size of one socket request or response, in bytes. */
 export const SOCKET_MESSAGE_MAX_BYTES: number = MIB;
@@ -166,7 +166,7 @@ export const BUCKET_HEADERS_MAX_BYTES: number = KIB;
 export const BUCKET_BASE_BYTES = 16 * MIB;
 /** Assumed ratio of a bucket's largest document to its average one: no fleet has every document at the limit. */
 export const BUCKET_LARGEST_TO_AVERAGE = 4;
-/** Bytes of the groups of a device on average, header and index included: a device is in a few groups. */
+/** Average size of a device's list of groups, in bytes, header and index included. A device is in only a few groups. */
 export const DEVICE_GROUPS_AVERAGE_BYTES = 2 * KIB;
 /** Average size of a resource that is stored in NATS, in bytes. Most are a `Device`, whose status is small. */
 export const RESOURCE_AVERAGE_BYTES = 8 * KIB;
@@ -199,9 +199,9 @@ export const HEARTBEAT_INTERVAL_MAX_MS: number = 60 * MINUTE_MS;
 /** Heartbeats that may be missed before a device is `Stale`. */
 export const STALE_AFTER_HEARTBEATS = 4;
 /**
- * Time in a non-terminal phase after which a silent device is `Lost`, in ms: the sum of an upgrade's timeouts (request,
- * probe, stop, start, and another stop and start for a rollback). A download may take longer, so during one this counts
- * from the last heartbeat.
+ * How long a silent device may stay in a phase of an unfinished upgrade before it is `Lost`, in ms. This is the sum of
+ * an upgrade's timeouts (request, self-test, stop, start, and another stop and start for a rollback). A download may
+ * take longer, so during a download the time counts from the last heartbeat.
  */
 export const LOST_AFTER_MS: number = HTTPS_REQUEST_TIMEOUT_MS + PROBE_TIMEOUT_MS +
   2 * (UPDATER_STOP_BOUND_MS + UPDATER_START_BOUND_MS);
@@ -293,7 +293,10 @@ export const HEALTH_RETRIES_MAX = 10;
 export const HEALTH_START_MAX_S = 1_800;
 /** Maximum size of one deployment status, in bytes: every container with its longest reason, and the longest error. */
 export const DEPLOYMENT_STATUS_MAX_BYTES = 32 * KIB;
-/** Bytes of the statuses of a device on average, header and index included: a few deployments of a few containers. */
+/**
+ * Average size of all of a device's deployment statuses, in bytes, header and index included. It assumes a few
+ * deployments of a few containers.
+ */
 export const DEPLOYMENT_STATUS_AVERAGE_BYTES = 8 * KIB;
 
 // ---- Rollouts and history ----
@@ -336,7 +339,10 @@ export const UPDATER_VERSIONS_MAX = 16;
 
 // ---- NATS and logins ----
 
-/** The `max_control_line` that a server needs, in bytes: a login is one line, and the default of 4 KiB fits few tokens. */
+/**
+ * The `max_control_line` that a NATS server needs, in bytes. A login is sent as one line, and most tokens are too long
+ * for the default of 4 KiB.
+ */
 export const NATS_CONTROL_LINE_BYTES = 16 * KIB;
 /** Maximum length of an access token, in characters: it leaves room for the rest of the login's line. */
 export const ACCESS_TOKEN_MAX_CHARS = 15 * KIB;
@@ -361,19 +367,21 @@ export const BUCKET_KEY_MAX_CHARS = 1_024;
 
 /** Bytes that an upgrade must leave free on `/` and `/usr`, for logs and the next agent binary. */
 export const UPGRADE_ROOT_RESERVE_BYTES = 256 * MIB;
-/** Bytes that an upgrade must leave free on `/var`, in addition to the archives. */
+/** Bytes that a system upgrade must leave free on `/var`, in addition to the package archives. */
 export const UPGRADE_VAR_RESERVE_BYTES = 128 * MIB;
 /** Shortest deadline of a task run, in s. Within it, a device must receive the task, answer and send a heartbeat. */
 export const TASK_DEADLINE_MIN_S: number = MINUTE_S;
 /**
- * Longest deadline of a task run, in s: a week. A run's intents, plan and ledger entries are kept for longer than that.
+ * Longest deadline of a task run, in s: a week. The run's orders to devices (intents), its plan and its entries in the
+ * devices' ledgers are kept for longer than that.
  */
 export const TASK_DEADLINE_MAX_S = 7 * DAY_S;
 /**
- * Maximum number of devices per chunk of a plan: with the longest ids it stays far below the 1 MiB of one NATS message.
+ * Maximum number of devices in one chunk of a task run's plan. Even with the longest ids, a chunk stays far below the
+ * 1 MiB of one NATS message.
  */
 export const TASK_PLAN_CHUNK_DEVICES_MAX = 2_000;
-/** Maximum number of chunks per plan: enough for the largest fleet. */
+/** Maximum number of chunks in a task run's plan: enough for the largest fleet. */
 export const TASK_PLAN_CHUNKS_MAX = 50;
 /**
  * Maximum number of documents that list the devices left out of a task run: enough for the largest fleet, plus one per
@@ -392,14 +400,14 @@ export const TASK_PLAN_MAX_BYTES = 192 * KIB;
 export const TASK_PLAN_DEVICE_BYTES: number = KIB;
 /** Maximum size of a system-upgrade attempt, in bytes: its members are few and short. */
 export const SYSTEM_ATTEMPT_MAX_BYTES = 4 * KIB;
-/** Bytes budgeted per device for system-upgrade attempts. They are small, and few runs are under way at once. */
+/** Bytes budgeted per device for system-upgrade attempts. They are small, and few task runs are under way at once. */
 export const SYSTEM_ATTEMPT_DEVICE_BYTES = 2 * KIB;
 /** Maximum size of a system-upgrade status, in bytes: every member at its limit, with room for fields added later. */
 export const SYSTEM_STATUS_MAX_BYTES = 48 * KIB;
 /**
- * Status bytes budgeted per device: one run a day for the 30 days of retention. A success that names 24 packages of
- * each kind takes 2,268 bytes in the bucket, so 30 take 67 KiB; the rest covers a few failures, which are longer. With
- * a full bucket, devices would upgrade but could not report it.
+ * Bytes budgeted per device for system-upgrade statuses: one upgrade a day for the 30 days of retention. A success that
+ * names 24 packages of each kind takes 2,268 bytes in the bucket, so 30 take 67 KiB; the rest covers a few failures,
+ * which are longer. With a full bucket, devices would upgrade but could not report it.
  */
 export const SYSTEM_STATUS_DEVICE_BYTES = 72 * KIB;
 /** Maximum number of package names in each list of a system upgrade's summary. The counts include all packages. */
@@ -410,9 +418,9 @@ export const PACKAGE_NAME_MAX_CHARS = 96;
 export const COMMAND_REPORT_MAX_BYTES = 8 * KIB;
 /** Maximum length of the name of a failed command, in characters. */
 export const COMMAND_NAME_MAX_CHARS = 256;
-/** Maximum size of the record of an ended run, in bytes: its spec at the limits of groups and labels. */
+/** Maximum size of the record of an ended task run, in bytes. It fits a spec with the most groups and labels. */
 export const TASK_HISTORY_MAX_BYTES = 128 * KIB;
-/** History bytes budgeted per device: records are per run, and larger fleets have more runs. */
+/** Bytes budgeted per device for the task history. Each task run has one record, and larger fleets have more runs. */
 export const TASK_HISTORY_DEVICE_BYTES: number = KIB;
 /**
  * Age at which a task's intent (the order to a device) expires, in s. It exceeds the longest deadline, so that no
@@ -423,7 +431,7 @@ export const SYSTEM_INTENT_MAX_AGE_S = 9 * DAY_S;
 export const SYSTEM_STATUS_MAX_AGE_S = 30 * DAY_S;
 /** Age at which a task run's plan expires, in s. It is kept as long as the statuses of the run's devices. */
 export const TASK_PLAN_MAX_AGE_S = 30 * DAY_S;
-/** Age at which the record of an ended run expires, in s: a year. */
+/** Age at which the record of an ended task run expires, in s: a year. */
 export const TASK_HISTORY_MAX_AGE_S = 365 * DAY_S;
 /**
  * How long the operator waits for something that may merely be late, in ms. That can be the task run that an intent

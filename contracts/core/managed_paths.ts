@@ -19,7 +19,7 @@ export interface ManagedPaths {
   readonly journal: string;
   /** Files that reserve disk space for the journal. */
   readonly reserveDirectory: string;
-  /** The ledger of system upgrades. */
+  /** The ledger, in which the updater records system upgrades so that none runs twice. */
   readonly ledger: string;
   /** Files that reserve disk space for the ledger of system upgrades. */
   readonly ledgerReserveDirectory: string;
@@ -51,7 +51,7 @@ export interface ManagedPaths {
   readonly lastDrain: string;
   /** Container state that must survive an agent restart. */
   readonly keptWorkloads: string;
-  /** The id that a device was given when it joined. */
+  /** The file with the id that the device was given when it joined the fleet. */
   readonly membership: string;
 }
 

@@ -70,7 +70,10 @@ export function withSchema<D extends AnyDecoder>(keywords: Schema, decoder: D): 
   return Object.assign(decoder.bind(undefined), decoder, { [SCHEMA]: { ...schemaOf(decoder), ...keywords } });
 }
 
-/** Sets the schema in place, for a decoder that `mod.ts` must keep exporting as a declared function. */
+/**
+ * Sets a decoder's schema without copying the decoder. Use it for one that `mod.ts` must keep exporting as a declared
+ * function.
+ */
 export function setSchema(decoder: AnyDecoder, schema: Schema): void {
   Object.assign(decoder, { [SCHEMA]: schema });
 }

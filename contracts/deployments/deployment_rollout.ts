@@ -70,7 +70,7 @@ export type GoodWorkloads = {
   /** The latest rollout of changed secrets or labels, if there has been one. */
   readonly round?: Omit<ValueRound, "revision"> & {
     readonly deploymentId: string;
-    /** The identity of the workload, if that workload was stable when the round began. */
+    /** The workload's identity, if the workload was stable when this rollout of secrets or labels began. */
     readonly over?: string;
     readonly isGood: boolean;
   };
@@ -99,8 +99,8 @@ export const stagedEntry: Decoder<StagedEntry> = (value, path) => ({
 /** A desired-state entry, together with its device's history. */
 export type StagedEntry = DesiredDeployment & {
   /**
-   * The stable workloads that the device ran before, newest first: each workload's version, and the digest of its
-   * values.
+   * The stable workloads that the device ran before, newest first. Each item has the workload's version and the digest
+   * of its secrets and labels.
    */
   readonly ranWell?: string[];
   /**
@@ -108,7 +108,7 @@ export type StagedEntry = DesiredDeployment & {
    * generation.
    */
   readonly retried?: number;
-  /** The id of the {@link ValueRound} in which the device got its secrets and labels. */
+  /** The id of the rollout ({@link ValueRound}) in which the device got its secrets and labels. */
   readonly round?: number;
   /**
    * What a failure on the device is blamed on. The default is `values` if the entry belongs to the latest rollouts of
@@ -144,7 +144,10 @@ export function workloadVersion(workload: PodmanV0): string {
   return version;
 }
 
-/** The digest of the workload and revision of a spec or an entry. A new identity starts a new rollout. */
+/**
+ * Returns a workload's identity: the digest of the workload and revision in a deployment's spec or a desired-state
+ * entry. A new identity starts a new rollout.
+ */
 export function workloadIdentity(
   { podmanV0, revision = 1 }: Pick<FleetDeploymentSpec, "podmanV0" | "revision">,
 ): string {

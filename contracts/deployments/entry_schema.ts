@@ -12,9 +12,12 @@ import type { PodmanV0, WorkloadContainer } from "../containers/podman_workload.
 import { VALUES_ENTRY_SCHEMA } from "../containers/secrets.ts";
 import type { DesiredDeployment } from "./fleet_deployment.ts";
 
-/** Schema version of an entry that every agent understands. */
+/** The schema version of desired-state entries that every agent understands. */
 export const DESIRED_ENTRY_SCHEMA = 1;
-/** Newest entry schema that this program understands. It is raised for members that an agent must not ignore. */
+/**
+ * The newest schema version of desired-state entries that this program understands. It is raised for new fields that an
+ * agent must not ignore.
+ */
 export const DESIRED_ENTRY_SCHEMA_NEWEST = 5;
 
 /** A schema version that a field needs only if its value meets a condition. */

@@ -1,8 +1,8 @@
 /**
  * `FleetDeployment`: containers that part of the fleet should run, and its per-device documents.
  *
- * A device's desired state is one entry per deployment, plus a generation that proves the set complete. A snapshot
- * without the generation removes nothing. The device reports one status per deployment.
+ * A device's desired state has one entry per deployment, plus a document (the generation) that says how many entries
+ * there are. A device that has not read that document removes nothing. The device reports one status per deployment.
  *
  * @module
  */
@@ -223,7 +223,7 @@ export type DesiredEntry = {
   readonly deploymentId: string;
   /** The name of the deployment. */
   readonly name: string;
-  /** Generation of the spec that brought this workload and revision. */
+  /** The generation of the deployment's spec that introduced this workload and revision. */
   readonly generation: number;
   /** The digest of the workload, which the device repeats in its status. Earlier operators did not write it. */
   readonly version?: string;
@@ -251,8 +251,8 @@ export type DesiredEntry = {
 };
 
 /**
- * Decodes the entry of a `FleetDeployment`. A device reports an entry with an unknown workload or a newer schema in its
- * status, and leaves that deployment's containers alone.
+ * Decodes a device's desired-state entry for a `FleetDeployment`. If the entry has an unknown workload or a newer
+ * schema, the device reports that in its status and leaves the deployment's containers alone.
  */
 export const desiredDeployment: Decoder<DesiredDeployment> = object({
   ...header,
@@ -260,14 +260,14 @@ export const desiredDeployment: Decoder<DesiredDeployment> = object({
   values: optional(deviceValues),
   logins: optional(registryLogins),
 });
-/** The entry of a `FleetDeployment`. */
+/** A device's desired-state entry for a `FleetDeployment`. */
 export type DesiredDeployment = {
   readonly schema: number;
   /** UID of the deployment, which is also the last token of the key. */
   readonly deploymentId: string;
   /** The name of the deployment. */
   readonly name: string;
-  /** Generation of the spec that brought this workload and revision. */
+  /** The generation of the deployment's spec that introduced this workload and revision. */
   readonly generation: number;
   /** The digest of the workload, which the device repeats in its status. Earlier operators did not write it. */
   readonly version?: string;
@@ -452,11 +452,11 @@ export type DeploymentStatus = {
    * the one that a rollback has `restored`, or `none` if that one does not start either. Absent from older agents.
    */
   readonly serving?: "desired" | "previous" | "restored" | "none";
-  /** The entry's `startBy`, if the device missed that deadline and kept its containers. */
+  /** The desired-state entry's `startBy`, if the device missed that deadline and kept its containers. */
   readonly missed?: string;
-  /** The progress of downloading the images in the entry's `next`. */
+  /** The progress of downloading the images in the desired-state entry's `next`. */
   readonly download?: {
-    /** The entry's `next.version`. */
+    /** The desired-state entry's `next.version`. */
     readonly version: string;
     /** The state, which stays `failed` during retries. */
     readonly state: "pulling" | "done" | "failed";
@@ -493,12 +493,12 @@ export type DeploymentStatus = {
     readonly imageId?: string;
     /** The new image of a pending or failed change, if it differs. */
     readonly nextImage?: string;
-    /** When it last started, by the device's clock. Absent unless it is running. */
+    /** When the container last started, by the device's clock. Absent unless it is running. */
     readonly startedAt?: string;
   }[];
   /**
-   * The boot in which the agent wrote the status, so that a task can recognize one from before its reboot. Absent from
-   * older agents.
+   * The boot in which the agent wrote the status, so that a task can recognize statuses from before its reboot. Absent
+   * from older agents.
    */
   readonly bootId?: string;
   /** When the deployment entered this phase. */

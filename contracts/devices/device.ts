@@ -178,9 +178,9 @@ export type DeviceInfo = {
   readonly hold?: DeviceHold;
   /** Generation of the last server migration adopted, or 0 for none. Absent if the agent cannot migrate. */
   readonly serverMove?: number;
-  /** The CAs that it trusts for NATS besides its system's. Absent until it has adopted a server migration. */
+  /** The CAs that the agent trusts for NATS besides the system's. Absent until it has adopted a server migration. */
   readonly serverTrust?: {
-    /** Whether it still trusts its `nats.caFile`. */
+    /** Whether the agent still trusts its `nats.caFile`. */
     readonly caFile: boolean;
     /** For each adopted CA, the start of the SHA-256 of its PEM text without white space. */
     readonly authorities: string[];
@@ -207,7 +207,7 @@ export type DeferredIntent = {
   readonly attemptId: string;
   /** Why it waits, such as `OnHold` or `DiskLow`. The list may grow. */
   readonly reason: string;
-  /** Since when it waits. */
+  /** When the wait began. */
   readonly since: string;
 };
 
@@ -288,7 +288,9 @@ export type Heartbeat = {
     /** Takes the place of `tempC` while the machine stays too hot. */
     readonly hotC?: number;
   };
-  /** The upgrade that the device cannot start yet. If an agent upgrade and a task both wait, the agent upgrade. */
+  /**
+   * The upgrade that the device cannot start yet. A waiting agent upgrade is reported in preference to a waiting task.
+   */
   readonly deferred?: DeferredIntent;
   /** What is blocking the agent, if anything. */
   readonly blocked?: string;

@@ -23,7 +23,9 @@ import { type ValueChange, valueChange } from "../rollouts/value_change.ts";
 /** Schema version of the documents in this file. */
 export const HISTORY_SCHEMA = 1;
 
-/** Decodes the running totals of finished devices, oldest first. */
+/**
+ * Decodes the progress of a rollout or task run: how many devices had succeeded and failed at each time, oldest first.
+ */
 export const progressCurve: Decoder<ProgressPoint[]> = list(
   object({ at: instant, succeeded: integer(0), failed: integer(0) }),
   PROGRESS_POINTS_MAX,
@@ -31,7 +33,10 @@ export const progressCurve: Decoder<ProgressPoint[]> = list(
 /** How many devices had finished at one time. */
 export type ProgressPoint = { readonly at: string; readonly succeeded: number; readonly failed: number };
 
-/** Decodes failures by reason, most frequent first. `deviceId` and `error` are one example. */
+/**
+ * Decodes the number of failed devices for each reason, most frequent first. `deviceId` and `error` give one example of
+ * each.
+ */
 export const failureReasons: Decoder<FailureReason[]> = list(
   object({ reason, devices: integer(1), deviceId: optional(deviceId), error: optional(detail) }),
   HISTORY_REASONS_MAX,
@@ -187,8 +192,8 @@ export type ChangeRecord<Spec> = {
 };
 
 /**
- * Decodes the record of a time at which a schedule was due (a tick), or of a request for an extra run. It has either
- * `run` or `skipped`.
+ * Decodes the record of a time at which a schedule was due (a tick), or of a request for an extra task run. It has
+ * either `run` or `skipped`.
  */
 export const tickRecord: Decoder<TickRecord> = object({
   schema: integer(1),
@@ -206,7 +211,7 @@ export type TickRecord = {
   readonly uid: string;
   readonly dueAt: string;
   readonly manual: boolean;
-  /** The name of the run, whose own record has the outcome. */
+  /** The name of the task run that the schedule started. The run's own record has the outcome. */
   readonly run?: string;
   readonly skipped?: { readonly reason: string; readonly message: string };
 };
@@ -250,8 +255,8 @@ export function changeKey(record: ChangeRecord<unknown>, type: "change" | "deplo
 }
 
 /**
- * The key of a schedule's tick in `task-history`. A day's skips with one reason share a key, so that a suspended
- * schedule that ticks often cannot fill the bucket.
+ * The key in `task-history` of a time at which a schedule was due (a tick). Ticks that are skipped on the same day for
+ * the same reason share a key, so that a frequent schedule cannot fill the bucket while it is suspended.
  */
 export function tickKey({ dueAt, manual, name, skipped, uid }: TickRecord): string {
   const when = skipped === undefined ? Date.parse(dueAt) : `${dueAt.slice(0, 10)}-${skipped.reason}`;

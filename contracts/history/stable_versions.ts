@@ -1,9 +1,9 @@
 /**
  * The stable versions of a release or a deployment, which operators keep in `release-rollout`.
  *
- * The list contains whole versions, because the history may be full or expired. If a release's list is lost, the
- * operator rebuilds it from the history. For a deployment, it takes the workload from an entry that has the status's
- * `lastGoodGeneration`.
+ * The list stores each version in full, because the history may be full or expired. If a release's list is lost, the
+ * operator rebuilds it from the history. If a deployment's list is lost, the operator takes the workload from a
+ * desired-state entry whose generation is the `lastGoodGeneration` in the deployment's status.
  *
  * @module
  */

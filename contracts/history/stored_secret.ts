@@ -52,7 +52,7 @@ export type StoredSecret = SecretRef & {
   /** The random key from which new versions are derived. Earlier releases write none. */
   readonly versionKey?: string;
   /**
-   * Set if an undo took back the secret's first value: the version of that value. Devices lose an undone value, whereas
+   * The version of the secret's first value, if an undo took that value back. Devices lose an undone value, whereas
    * they keep a deleted one.
    */
   readonly undone?: string;

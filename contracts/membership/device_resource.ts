@@ -136,7 +136,7 @@ export const earlierFailure: Decoder<EarlierFailure> = object({
   rolledBack: described("Present if the device had switched to it, and went back.", optional(flag)),
   blocking: described("Whether this failure is why the desired release is Failed.", optional(flag)),
 });
-/** A failed attempt that is no longer the device's latest. */
+/** A failed attempt to upgrade a device's agent, which is no longer the device's latest attempt. */
 export type EarlierFailure = {
   readonly targetVersion: string;
   readonly artifactSha256: string;
@@ -148,7 +148,7 @@ export type EarlierFailure = {
   readonly blocking?: boolean;
 };
 
-/** Maximum length of a device's `absences` and `shortAbsences`. Older programs accept no longer list of `absences`. */
+/** Maximum length of a device's `absences` and `shortAbsences`. Older programs reject a longer list of `absences`. */
 export const ABSENCES_MAX = 8;
 /**
  * Maximum length of a device's `earlierAbsences`. Together with `absences`, that covers over two weeks of nights and

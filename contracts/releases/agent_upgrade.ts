@@ -1,6 +1,7 @@
 /**
- * The documents of an agent upgrade: the operator's attempt, the device's status, and the candidate's self-test report.
- * `docs/reference/wire/documents.md` describes them for other languages.
+ * The documents of an agent upgrade: the operator's order to a device (the attempt), the device's status, and the
+ * self-test report of the new agent (the candidate). `docs/reference/wire/documents.md` describes them for other
+ * languages.
  *
  * @module
  */
@@ -63,7 +64,8 @@ function urlProblem(value: string): string | undefined {
     const reference = parseOciReference(value);
     return "problem" in reference ? reference.problem : undefined;
   }
-  // The parser also accepts https:host, https:\\host and HTTPS://host. Allowing one spelling keeps digests unique.
+  // The URL parser also accepts https:host, https:\\host and HTTPS://host. Allowing only one spelling keeps digests
+  // unique.
   const start = `${url.protocol}//`;
   if (!value.startsWith(start)) return `must begin with ${start}`;
   if (url.hostname === "" || value.startsWith("/", start.length)) return "names no host";
@@ -88,13 +90,13 @@ export const artifactUrl: Decoder<string> = withRules(urlText, {
   message: "must name a host, a repository, and either a tag or a digest if it is an oci URL",
 });
 
-/** Decodes the artifact of an attempt. */
+/** Decodes the artifact of an upgrade attempt. */
 export const attemptArtifact: Decoder<AttemptArtifact> = object({
   url: artifactUrl,
   maxBytes: integer(1, ARTIFACT_MAX_BYTES),
   sha256: sha256Hex,
 });
-/** Where an attempt's artifact is, and how to verify it. */
+/** Where to download the agent binary of an upgrade attempt, and how to verify it. */
 export type AttemptArtifact = {
   /** Where to download it. The updater follows no redirect of an `https` URL. */
   readonly url: string;
@@ -118,7 +120,7 @@ export const agentUpgradeAttempt: Decoder<AgentUpgradeAttempt> = object({
   releaseIdentity: optional(sha256Hex),
   releaseRevision: optional(integer(1)),
 });
-/** An upgrade attempt. */
+/** An upgrade attempt: the operator's order to one device to install an agent binary. */
 export type AgentUpgradeAttempt = {
   readonly schema: number;
   /** Unique for each attempt. A device refuses a known id with different content. */
@@ -210,9 +212,9 @@ export type PostMortem = {
   readonly stage: "probe" | "start";
   /** systemd's result word: `exit-code`, `signal`, `timeout`, `protocol`, … */
   readonly result: string;
-  /** The code with which it exited. */
+  /** The failed agent's exit code. */
   readonly exitCode?: number;
-  /** The signal that killed it. */
+  /** The signal that killed the agent. */
   readonly signal?: string;
   /** The last `STATUS=` text of the process. */
   readonly statusText?: string;
@@ -225,18 +227,18 @@ export type PostMortem = {
   };
   /** Last lines of output, oldest first. */
   readonly lastLines?: string[];
-  /** From the start of the process to its end, in ms. */
+  /** How long the process ran, in ms. */
   readonly durationMs?: number;
-  /** The systemd unit that ran it. */
+  /** The systemd unit that ran the agent. */
   readonly unit?: string;
-  /** systemd's id of that run. */
+  /** systemd's invocation id for the failed process. */
   readonly invocationId?: string;
 };
 
 /** Decodes the diagnostics of a failed candidate; at most 8 KiB as JSON. */
 export const postMortem: Decoder<PostMortem> = boundedJson(postMortemShape, POST_MORTEM_MAX_BYTES);
 
-/** Decodes the members of a status, without cross-field checks. */
+/** Decodes the members of an agent upgrade's status, without cross-field checks. */
 export const agentUpgradeStatusShape: Decoder<AgentUpgradeStatus> = object({
   schema: integer(1),
   attemptId: optional(uuid),
@@ -261,16 +263,16 @@ export const agentUpgradeStatusShape: Decoder<AgentUpgradeStatus> = object({
   transitions: list(phaseTransition, TRANSITIONS_MAX),
   postMortem: optional(postMortem),
 });
-/** The status of an attempt. */
+/** The status of an attempt to upgrade an agent. */
 export type AgentUpgradeStatus = {
   readonly schema: number;
-  /** The attempt's UUID; an intent rejected without a valid one has `rejectedRevision` instead. */
+  /** The attempt's UUID. An attempt that was rejected without a valid UUID has `rejectedRevision` instead. */
   readonly attemptId?: string;
-  /** KV revision of an intent that named no valid UUID. */
+  /** The KV revision of an attempt that had no valid UUID. */
   readonly rejectedRevision?: number;
   /** The device that wrote it. */
   readonly deviceId: string;
-  /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
+  /** Digest of the attempt's canonical JSON; absent if the attempt could not be read as JSON. */
   readonly attemptDigest?: string;
   /** The attempt's target version. */
   readonly targetVersion?: string;
@@ -284,7 +286,7 @@ export type AgentUpgradeStatus = {
   readonly reason?: string;
   /** Set on a failure. If you do not know the reason, act on its class. */
   readonly failureClass?: FailureClass;
-  /** What it waits for, or why a rollback failed. */
+  /** What the upgrade waits for, or why a rollback failed. */
   readonly detail?: string;
   /** The first cause of a failure. */
   readonly error?: string;
@@ -336,8 +338,8 @@ export type SelfTestCheck = {
   /** Why it failed or was skipped. */
   readonly reason?: string;
   /**
-   * `environment` for an unreachable NATS or a file that cannot be read, and `version` for a file that cannot be
-   * decoded.
+   * The kind of failure: `environment` for an unreachable NATS or an unreadable file, and `version` for a file that
+   * cannot be decoded.
    */
   readonly failureClass?: FailureClass;
   /** How long it took. */
@@ -358,11 +360,11 @@ export type SelfTestReport = {
   readonly schema: number;
   /** The version that is compiled into the candidate. It must be the target version. */
   readonly version: string;
-  /** The architecture that it was built for. */
+  /** The architecture that the agent was built for. */
   readonly arch: Architecture;
   /** Its build type. */
   readonly form?: BinaryForm;
-  /** Whether the updater may switch to it. */
+  /** Whether the updater may switch to this agent. */
   readonly passed: boolean;
   /** The checks, in the order in which they ran. */
   readonly checks: SelfTestCheck[];

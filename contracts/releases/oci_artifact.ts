@@ -19,7 +19,7 @@ export const OCI_MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json";
 export const OCI_INDEX_TYPE = "application/vnd.oci.image.index.v1+json";
 /** Media type of the empty placeholder configuration. */
 export const OCI_EMPTY_TYPE = "application/vnd.oci.empty.v1+json";
-/** The empty document. */
+/** The content of an agent manifest's empty placeholder configuration. */
 export const OCI_EMPTY_TEXT = "{}";
 /** Annotation with the version of the agent. */
 export const OCI_VERSION_ANNOTATION = "org.opencontainers.image.version";

@@ -7,7 +7,7 @@
 
 /** The reasons in an agent upgrade's status, in the order in which an attempt can run into them. */
 export const UPGRADE_REASONS = [
-  // Written by the agent.
+  // Reasons that the agent writes.
   "InvalidIntent",
   "InvalidUuid",
   "SchemaUnsupported",
@@ -21,7 +21,7 @@ export const UPGRADE_REASONS = [
   "Withdrawn",
   "TransactionLost",
   "Updater",
-  // Download.
+  // Reasons from the download.
   "DiskSpace",
   "FsEnospc",
   "FsEdquot",
@@ -43,7 +43,7 @@ export const UPGRADE_REASONS = [
   "FetchTooLarge",
   "ByteLimit",
   "DigestMismatch",
-  // Self-test.
+  // Reasons from the new agent's self-test.
   "NotExecutable",
   "VersionMismatch",
   "ArchMismatch",
@@ -54,7 +54,7 @@ export const UPGRADE_REASONS = [
   "ProbeCanceled",
   "SelfTestFailed",
   "ProbeUnavailable",
-  // The switch to the new agent.
+  // Reasons from the switch to the new agent.
   "StopTimedOut",
   "SwitchFailed",
   "RepairRequested",
@@ -62,9 +62,9 @@ export const UPGRADE_REASONS = [
   "KilledBeforeReady",
   "NeverReady",
   "WatchdogExpired",
-  // After the upgrade was committed.
+  // A reason that arises after the upgrade was committed.
   "AgentDamaged",
-  // Any step.
+  // Reasons that can arise in any step.
   "EnvironmentUnavailable",
   "OutOfMemory",
   "ResourcesExhausted",

@@ -54,8 +54,8 @@ function applyEdits(stored: Annotations, edits: AnnotationEdits): Annotations {
 }
 
 /**
- * Whether the edits add annotations other than the fleet's own. Kubernetes allows larger annotations, and a resource
- * above our limit must still accept the fleet's own annotation.
+ * Whether the edits set any annotation other than the fleet's own. Only such edits are held to our size limit:
+ * Kubernetes allows more, and a resource above our limit must still accept the fleet's own annotation.
  */
 function addsUserAnnotations(edits: AnnotationEdits): boolean {
   return Object.entries(edits).some(([key, text]) => typeof text === "string" && key !== IDENTITY_ANNOTATION);

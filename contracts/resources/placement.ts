@@ -64,7 +64,7 @@ export const allowedGroups: Decoder<string[]> = (value: unknown, path: string): 
 // Copy the decoder's schema and structure. `decodeProblems` needs the structure to report every invalid group.
 Object.assign(allowedGroups, describedGroups);
 
-/** The placement fields of a release, deployment or run. */
+/** The fields that say which devices a release, deployment or task run targets. */
 export interface PlacementRule {
   /** The device must be in at least one of these groups. */
   readonly allowedGroups: readonly string[];

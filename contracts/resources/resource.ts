@@ -27,7 +27,7 @@ export const RESOURCE_KINDS = ["Device", "AgentRelease", "FleetDeployment", "Tas
 /** One of {@link RESOURCE_KINDS}. */
 export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 
-/** The annotation in which a resource keeps its identity when it moves to another store. */
+/** The annotation in which a resource keeps its UID and generation when it moves to another store. */
 export const IDENTITY_ANNOTATION = "fleet.nationtech.io/identity";
 
 /**

@@ -22,8 +22,8 @@ import { COHORTS_MAX, CRASHES_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "./wave
 export const ROLLOUT_SCHEMA = 1;
 
 /**
- * Why a release or deployment starts no more attempts. If several canaries have a problem, the first reason in this
- * list wins.
+ * The reasons for which a rollout is held, so that no more devices start the change. If several canaries have a
+ * problem, the first reason in this list wins.
  */
 export const HOLD_REASONS = [
   "CanaryFailed",
@@ -167,15 +167,20 @@ export type Canary = {
    * broker's clock.
    */
   readonly soak?: {
-    /** Identifies the process. A different process in the same `boot` means that it has restarted. */
+    /**
+     * Identifies the process that runs the version. A different process in the same `boot` means that it has restarted.
+     */
     readonly process: number;
     readonly since: string;
     readonly boot?: number;
-    /** Changes with each deliberate restart, such as a retry or a reboot task. The soak then starts over. */
+    /**
+     * A value that changes with each deliberate restart, such as a retry or a reboot task. The trial period then starts
+     * over.
+     */
     readonly order?: string;
     /** When the device was last heard from, while it is silent. */
     readonly pausedAt?: string;
-    /** How often a reboot has started the soak over. */
+    /** How often a reboot has made the canary's trial period start over. */
     readonly reboots?: number;
   };
 };
@@ -203,7 +208,7 @@ export type Cohort = {
   readonly wave: number;
   /** How many devices the wave may have. Absent once every device may start; the lists are then empty. */
   readonly size?: number;
-  /** Devices that may start. Until they do, they can still be replaced by other devices. */
+  /** Devices that may start the change. Until they do, other devices can still replace them in the wave. */
   readonly offered: string[];
   /** Devices that have started the change, and have not succeeded so far. */
   readonly started: string[];
@@ -220,7 +225,8 @@ export type Cohort = {
   /** How many failed or silent devices a person has accepted with `proceed`. */
   readonly excused?: number;
   /**
-   * Devices that were removed from the wave. Other devices can replace them once their attempts have been withdrawn.
+   * Devices that were removed from the wave. Other devices can replace them once their orders to start the change have
+   * been withdrawn.
    */
   readonly leaving?: string[];
   /** How often devices have been removed from the wave. */
@@ -285,7 +291,8 @@ export type RolloutRecord = {
   /** The release identities whose results count towards stopping the rollout. Only earlier operators use this field. */
   readonly attempted: string[];
   /**
-   * When a person last acknowledged a hold of the rollout. Attempts from before that time no longer count against it.
+   * When a person last acknowledged a hold of the rollout. Devices' attempts from before that time no longer count
+   * against the rollout.
    */
   readonly proceededAt?: string;
   /**
@@ -294,13 +301,13 @@ export type RolloutRecord = {
    */
   readonly brakedAfter?: number;
   /**
-   * Only earlier operators use it: how many of the `brakedAfter` attempts had not failed, and when the latest was
-   * reported.
+   * How many of the device attempts counted in `brakedAfter` had not failed, and when the latest was reported. Only
+   * earlier operators use this field.
    */
   readonly brakedOn?: { readonly succeeded: number; readonly latest: string };
   /**
-   * Set while it is unclear whether devices fell silent because of the change or of an outage: when that doubt began.
-   * No device starts the change meanwhile.
+   * Since when it has been unclear whether devices fell silent because of the change or of an outage. No device starts
+   * the change while this field is set.
    */
   readonly doubtedAt?: string;
   /**
@@ -320,23 +327,26 @@ export type RolloutRecord = {
    */
   readonly outageAt?: string;
   /**
-   * Only earlier operators use it: the percentage of targets that had fallen silent in the hour before the rollout
-   * began.
+   * The percentage of targets that had fallen silent in the hour before the rollout began. Only earlier operators use
+   * this field.
    */
   readonly churnPercent?: number;
   /** The edit of secrets or labels that is being rolled out. Set only in the record of such a rollout. */
   readonly round?: {
-    /** When this round began, in ms. The entries that are written for the round carry this number. */
+    /**
+     * When this rollout of secrets or labels (a round) began, in ms. The desired-state entries that are written for it
+     * carry this number.
+     */
     readonly id: number;
     /**
-     * The `id` of the first round after the last stable one. The secrets and labels of that round and all later ones
-     * are still unproven.
+     * The `id` of the first rollout of secrets or labels after the last stable one. The values of that rollout and all
+     * later ones are still unproven.
      */
     readonly since: number;
-    /** The deployment's revision. A retry raises it, and so begins another round. */
+    /** The deployment's revision. A retry raises it, and so begins another rollout of the secrets and labels. */
     readonly revision: number;
     readonly change: ValueChange;
-    /** The versions of the groups' secrets that this round rolls out. `earlier` has those that were stable before. */
+    /** The versions of the groups' secrets that are being rolled out. `earlier` has those that were stable before. */
     readonly versions: string[];
     readonly earlier: string[];
   };
