@@ -2,7 +2,8 @@
  * `FleetDeployment`: containers that part of the fleet should run, and its per-device documents.
  *
  * A device's desired state has one entry per deployment, plus a document (the generation) that says how many entries
- * there are. A device that has not read that document removes nothing. The device reports one status per deployment.
+ * there are, and so proves the set complete. If a snapshot of the desired state lacks that document, the device removes
+ * nothing. The device reports one status per deployment.
  *
  * @module
  */

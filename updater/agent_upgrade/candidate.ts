@@ -278,8 +278,8 @@ function isWorthKeeping(error: unknown): boolean {
 }
 
 /**
- * Saves an unfinished download, so that the next try can resume it. If saving fails, the next try starts from the
- * beginning.
+ * Saves an unfinished download, so that the next upgrade attempt can resume it. If saving fails, that attempt starts
+ * from the beginning.
  */
 async function keepPartial(fs: FileSystem, temp: string, path: string): Promise<void> {
   try {

@@ -20,7 +20,8 @@ import { askRepair } from "./socket_client.ts";
 
 /**
  * Exit code of `status`, `idle` and `repair` when root has something to repair. `idle` and `repair` also use it while
- * the updater keeps retrying a rollback, because root can then intervene.
+ * the updater keeps retrying a rollback, because root can then intervene. `repair` does the same while the switch to a
+ * new agent is being retried.
  */
 export const EXIT_QUARANTINED = 3;
 

@@ -28,7 +28,7 @@ type ExecCode = "none" | "exited" | "killed" | "dumped";
 export interface UnitProperties {
   readonly active: ActiveState;
   readonly sub: string;
-  /** systemd's `Result` for the unit's last start: `success`, `exit-code`, `timeout` and so on. */
+  /** systemd's `Result`, which says how the unit last ended: `success`, `exit-code`, `timeout` and so on. */
   readonly result: string;
   /** The pid of the unit's main process, or 0 if there is none. */
   readonly mainPid: number;
