@@ -298,7 +298,7 @@ function openOperatorStore(
     cluster,
     role: observe === undefined ? "operator" : "observer",
     clusterOptions: {
-      onStatusRefused: (error) => refused.add(errorText(error)),
+      onStatusRefused: (error) => refused.add(errorText(error), time.nowMs()),
       onWatchState: (watch, error) =>
         error === undefined
           ? log.state(`watch ${watch}`, "watching again", { watch })

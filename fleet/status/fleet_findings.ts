@@ -73,7 +73,7 @@ function* operatorDownFindings(view: FleetView, nowMs: number): Iterable<Finding
     command: shell`systemctl status fleet-operator`,
     ...statuses && {
       what: "Kubernetes refuses the statuses that fleet-operator writes",
-      why: [statuses.problem, "Apply the CRDs, policies and roles of the operator's version"],
+      why: [statuses.problem, "Check the operator's login, and apply the CRDs, policies and roles of its version"],
       next: "This report goes out of date, and can miss an outage",
       command: shell`kubectl apply -f deploy/kubernetes/crds -f deploy/kubernetes/admission.yaml`,
     },

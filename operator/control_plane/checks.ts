@@ -79,8 +79,13 @@ export class RefusedStatuses {
     this.#clock = clock;
   }
 
-  add(problem: string): void {
-    const since = this.alarm()?.since ?? new Date(this.#clock.nowMs()).toISOString();
+  /**
+   * Records a refusal.
+   *
+   * @param nowMs The NATS server's time, by which `fleetctl status` judges how long the alarm has lasted
+   */
+  add(problem: string, nowMs: number): void {
+    const since = this.alarm()?.since ?? new Date(nowMs).toISOString();
     this.#last = { alarm: { problem: bounded(problem), since }, atMs: this.#clock.monotonicMs() };
   }
 

@@ -162,10 +162,12 @@ Deno.test("refused statuses raise an alarm, which keeps its start and ends a min
   const clock = new FakeClock();
   const refused = new RefusedStatuses(clock);
   assertEquals(refused.alarm(), undefined);
-  const since = new Date(clock.nowMs()).toISOString();
-  refused.add("first");
+  // The operator's own clock is an hour behind the server's.
+  const serverMs = () => clock.nowMs() + 3_600_000;
+  const since = new Date(serverMs()).toISOString();
+  refused.add("first", serverMs());
   await clock.advance(30_000);
-  refused.add("second");
+  refused.add("second", serverMs());
   await clock.advance(59_999);
   assertEquals(refused.alarm(), { problem: "second", since });
   await clock.advance(1);
