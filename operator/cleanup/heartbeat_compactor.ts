@@ -193,8 +193,8 @@ export class HeartbeatCompactor {
   /**
    * Saves the latest heartbeats in memory, then empties the bucket.
    *
-   * Two simpler operations would each make NATS scan every revision, which is slow. One is listing the entries, so this
-   * method reads them key by key. The other is purging only the oldest heartbeat, so it empties the whole bucket.
+   * Listing the entries, or purging only the oldest heartbeat, would make NATS scan every revision, which is slow. So
+   * this method reads the entries key by key instead, and empties the whole bucket.
    */
   async #empty(lastRevision: number): Promise<void> {
     const bucket = await this.#context.bucket(BUCKET);

@@ -11,8 +11,8 @@ import type { LastRoute, Route } from "../nats_settings.ts";
 export interface PoolServer {
   readonly url: string;
   /**
-   * Set if the cluster has announced this server. It is the configured URL that led to the announcement, and this
-   * server may show a certificate for that URL's host.
+   * The configured URL through which the client learned of this server, if the cluster has announced it. This server
+   * may show a certificate for that URL's host.
    */
   readonly announcedBy?: string;
 }

@@ -338,6 +338,6 @@ export function writableCommand(folders = WRITABLE, fstab = "/etc/fstab", proc =
 
 /** The program and its verb, for messages. */
 export function commandName([program, verb = "", , name = ""]: CommandWords): string {
-  // A script's name is its $0.
+  // In `sh -c SCRIPT NAME`, the fourth word names the script.
   return program === "sh" ? name : `${program} ${verb}`;
 }
