@@ -251,7 +251,7 @@ export interface ReleaseProblem {
 }
 
 /**
- * Finds the artifact URLs whose port `fetch()` refuses. This is checked when a release is applied, and not by the
+ * Finds the artifact URLs whose port `fetch` refuses. This is checked when a release is applied, and not by the
  * decoder, so that stored releases stay readable.
  */
 export function artifactProblems(artifacts: readonly Pick<ReleaseArtifact, "url">[], path: string): ReleaseProblem[] {
