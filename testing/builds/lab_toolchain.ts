@@ -16,6 +16,7 @@ import { dirname, join } from "node:path";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { type Architecture, ARCHITECTURES } from "../../contracts/core/formats.ts";
 import { runProgram, shellQuote } from "../run_program.ts";
+import { moveIntoCache } from "./move_into_cache.ts";
 
 /** The deno of the base runtimes. */
 export const LAB_DENO_VERSION = "2.6.8";
@@ -196,11 +197,7 @@ async function emulatorOf(
 async function publish(path: string, cacheDir: string, make: (work: string) => Promise<string>): Promise<void> {
   const work = await Deno.makeTempDir({ dir: cacheDir, prefix: "fetching-" });
   try {
-    const made = await make(work);
-    await Deno.rename(made, path).catch(async (error) => {
-      // Another lab was faster: a folder is not replaced by a rename.
-      if (!await exists(path)) throw error;
-    });
+    await moveIntoCache(await make(work), path);
   } finally {
     await Deno.remove(work, { recursive: true });
   }

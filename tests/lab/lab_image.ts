@@ -7,6 +7,7 @@
 import { createHash } from "node:crypto";
 import type { Architecture } from "../../contracts/core/formats.ts";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
+import { moveIntoCache } from "../../testing/builds/move_into_cache.ts";
 import { GATEWAY } from "./lab_network.ts";
 import { endingWithUs, labCache, makeRunFolder, removeRunFolder } from "./run_folder.ts";
 
@@ -166,7 +167,7 @@ export async function ensureImage(system: LabSystem, say: (line: string) => void
     await bootstrap(system, packagesOf(system), work);
     for (const [path, text] of Object.entries(filesOf(system))) await Deno.writeTextFile(`${work}/root/${path}`, text);
     await Deno.chmod(`${work}/root`, 0o755);
-    await Deno.rename(`${work}/root`, target);
+    await moveIntoCache(`${work}/root`, target);
     await removeOutdated(suite, target);
   } finally {
     await removeRunFolder(work);

@@ -6,6 +6,7 @@
  */
 import { existsSync } from "node:fs";
 import { sha256Hex } from "../../contracts/core/digest.ts";
+import { moveIntoCache } from "../../testing/builds/move_into_cache.ts";
 import { runProgram } from "../../testing/run_program.ts";
 import { imagePath, type LabSystem } from "./lab_image.ts";
 import { labCache, makeRunFolder, removeRunFolder } from "./run_folder.ts";
@@ -31,7 +32,7 @@ export async function ensurePackageMirror(system: LabSystem, packages: readonly 
   const work = await makeRunFolder();
   try {
     await runProgram("sh", ["-euc", DOWNLOAD, "sh", image, ...packages], { cwd: work });
-    await Deno.rename(`${work}/cache/archives`, mirror);
+    await moveIntoCache(`${work}/cache/archives`, mirror);
     return mirror;
   } finally {
     await removeRunFolder(work);

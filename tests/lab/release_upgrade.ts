@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { moveIntoCache } from "../../testing/builds/move_into_cache.ts";
 import { runProgram } from "../../testing/run_program.ts";
 import { debianSources, imagePath } from "./lab_image.ts";
 import { makeRunFolder, removeRunFolder } from "./run_folder.ts";
@@ -40,7 +41,7 @@ export async function debian13Repository(packages: readonly string[]): Promise<s
       "sh",
       `${work}/debs`,
     ]);
-    await Deno.rename(`${work}/debs`, path);
+    await moveIntoCache(`${work}/debs`, path);
   } finally {
     await removeRunFolder(work);
   }

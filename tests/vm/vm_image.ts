@@ -6,6 +6,7 @@
  */
 import { createHash } from "node:crypto";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
+import { moveIntoCache } from "../../testing/builds/move_into_cache.ts";
 import { runProgram } from "../../testing/run_program.ts";
 import { BASE_PACKAGES, bootstrap, type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { labCache, makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
@@ -168,7 +169,7 @@ export async function ensureVmImage(system: LabSystem, say: (line: string) => vo
       await runProgram("mkfs.ext4", ["-q", "-d", `${work}/root`, `${work}/made/disk.img`]);
     }
     await removeOutdated(system);
-    await Deno.rename(`${work}/made`, vmImage(system).folder);
+    await moveIntoCache(`${work}/made`, vmImage(system).folder);
   } finally {
     await removeRunFolder(work);
   }
