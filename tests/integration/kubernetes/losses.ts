@@ -130,14 +130,18 @@ test("after a restore of NATS, resume previews what the cluster's resources woul
   await eventually("the operator's watches to end", () => fleet.fleetctl(`nats restore ${temporary.dir} --replace`));
 
   assertStringIncludes((await fleet.tryFleetctl("nats resume --dry-run")).err, "--namespace selects the store");
+  // Until the device's next heartbeat arrives, the preview cannot say what the device runs.
+  await waitUntil("the device's heartbeat", async () => {
+    const { err, out } = await fleet.tryFleetctl("nats resume --dry-run $K");
+    return /nothing new to report.*: 1 device/.test(out + err);
+  }, WAIT_MS);
   const { code, err } = await fleet.tryFleetctl("nats resume $K");
-  // Whether the device's next heartbeat has arrived yet decides only the wording of the last line.
   assertEquals([code, ...err.split("\n").slice(1, -2)], [
     0,
     "  start the containers of deployment/web on 1 device (d1)",
     "  start task/new: upgrade and reboot 1 device (d1)",
   ]);
-  assertMatch(err, /(silent since the restore|nothing new to report).*: 1 device/);
+  assertMatch(err, /nothing new to report.*: 1 device/);
   // Schedules in the cluster still know their ticks, so none is skipped.
   assertEquals(await pastTicksIn(() => world.bus.bucket(BUCKETS.taskHistory)).restoredAt(), undefined);
 });
