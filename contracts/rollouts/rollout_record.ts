@@ -252,7 +252,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   content: optional(object({ name: shortText, since: optional(instant) })),
   inheritedHold: optional(shortText),
   stableAt: optional(instant),
-  crashes: optional(list(object({ id: deviceId, at: instant }), CRASHES_MAX)),
+  crashes: optional(list(object({ id: deviceId, at: instant, afterS: optional(integer(0)) }), CRASHES_MAX)),
   outageAt: optional(instant),
   churnPercent: optional(integer(0, 100)),
   round: optional(object({
@@ -319,8 +319,11 @@ export type RolloutRecord = {
   readonly inheritedHold?: string;
   /** When the rollout's observation period began. */
   readonly stableAt?: string;
-  /** The devices whose containers have crashed since they took the change, until the observation ends. */
-  readonly crashes?: { readonly id: string; readonly at: string }[];
+  /**
+   * The devices whose containers have crashed since they took the change, until the observation ends. `afterS` is how
+   * many seconds a device had lasted with the change, up to an hour.
+   */
+  readonly crashes?: { readonly id: string; readonly at: string; readonly afterS?: number }[];
   /**
    * When devices were last seen crashing both with and without the change, to the minute. The field stays while they
    * may be recovering.

@@ -22,7 +22,7 @@ export const SOON_AFTER_MS = 3_600_000;
  * That time is its *probation*: a device that lasted 10 minutes must then last 20. The margin is needed because a fault
  * does not always take equally long to strike.
  */
-const PROBATION_FACTOR = 2;
+export const PROBATION_FACTOR = 2;
 
 /** The latest offline period of a device that went offline soon after a change, and has reconnected since. */
 export interface Comeback {

@@ -96,7 +96,7 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const outageAt = nextOutageAt(record, isOutage, facts.nowMs);
   const pastOutageMs = outageAt === undefined ? undefined : Date.parse(outageAt);
   const outageMs = isOutage ? baselineCrashes.sinceMs : pastOutageMs;
-  const crashes = nextCrashes(record.crashes ?? [], changed, outageMs, facts.nowMs);
+  const crashes = nextCrashes(record, changed, outageMs, facts.nowMs);
   const remembered = new Set(crashes.map(({ id }) => id));
   // A device that has rolled back runs its previous version again, so it does not count as crashed. `brakeProblem`
   // counts it as a failed install instead.

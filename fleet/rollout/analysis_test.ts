@@ -195,6 +195,20 @@ Deno.test("a crash is forgotten when its device takes another change, and left t
   assertEquals(reasonThen([5, FAILED]), "BrakeApplied");
 });
 
+Deno.test("during a hold, a crash counts until the device has lasted twice as long with another change", () => {
+  const hold = { id: "h", reason: "DevicesRestarting", message: "" };
+  const tookAtMs = START_MS + 3 * HOUR_MS;
+  const isHeld = (crashMinute: number, minutesSinceChange: number, state: Partial<Target> = {}) => {
+    const { crashes = [] } = analysisOf([[5, RESTARTED]], {}, crashMinute * MINUTE_MS);
+    const afterMs = 3 * HOUR_MS + minutesSinceChange * MINUTE_MS;
+    return analysisOf([[5, DONE, { tookAtMs, ...state }]], { crashes, hold }, afterMs).problem?.reason === hold.reason;
+  };
+  assertEquals([isHeld(10, 19.9), isHeld(10, 20)], [true, false]);
+  assertEquals([isHeld(0, 1.9), isHeld(0, 2)], [true, false]);
+  assertEquals([isHeld(150, 119.9), isHeld(150, 120)], [true, false]);
+  assertEquals([isHeld(10, 60, silent(199)), isHeld(10, 60, silent(200))], [true, false]);
+});
+
 Deno.test("an outage excuses the crashes that came with it, and no earlier ones", () => {
   const reasonWithOutageAt = (minutes: number) => {
     const outage: Group[] = [[5, RESTARTED], [20, { failingSinceMs: START_MS + minutes * MINUTE_MS }]];

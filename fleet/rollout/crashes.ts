@@ -7,12 +7,16 @@
 import { instantAt } from "../../contracts/core/formats.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
+import { PROBATION_FACTOR, SOON_AFTER_MS } from "../liveness/exposure.ts";
 import { hash, type Member } from "./sample.ts";
 
 export type Crashes = NonNullable<RolloutRecord["crashes"]>;
+type Crash = Crashes[number];
 
-/** The longest time between two agents noticing the same outage, in ms. Each checks its containers once a minute. */
-const OUTAGE_SPREAD_MS = 120_000;
+/** How often an agent checks its containers, in ms. A crash can go unnoticed for that long. */
+const CHECK_INTERVAL_MS = 60_000;
+/** The longest time between two agents noticing the same outage, in ms. */
+const OUTAGE_SPREAD_MS = 2 * CHECK_INTERVAL_MS;
 /**
  * How long a device can keep reporting a crash after an outage has ended, in ms. The container first waits for its next
  * restart, and must then stay up for a while. This value covers both.
@@ -38,20 +42,40 @@ export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, now
  * @param outageSinceMs The start of a current or recent outage: a period in which unchanged devices crash too
  */
 export function nextCrashes(
-  remembered: Crashes,
+  { crashes: remembered = [], hold }: RolloutRecord,
   changed: readonly Member[],
   outageSinceMs: number | undefined,
   nowMs: number,
 ): Crashes {
-  const times = new Map(remembered.map(({ at, id }) => [id, Date.parse(at)]));
+  const earlierCrashes = new Map(remembered.map((crash) => [crash.id, crash]));
+  const isHeld = hold?.reason === "DevicesRestarting";
+  const explainedFromMs = (outageSinceMs ?? Infinity) - OUTAGE_SPREAD_MS;
   const crashes: Crashes = [];
-  for (const [id, { fault, hasRestarted, tookAtMs = 0 }] of changed) {
-    const earlierMs = times.get(id) ?? -Infinity;
-    if (earlierMs < tookAtMs && !(hasRestarted && fault === "crash")) continue;
-    const atMs = earlierMs < tookAtMs ? Math.max(nowMs, tookAtMs) : earlierMs;
-    if (atMs < (outageSinceMs ?? Infinity) - OUTAGE_SPREAD_MS) crashes.push({ id, at: instantAt(atMs) });
+  for (const member of changed) {
+    const crash = countingCrash(member, earlierCrashes.get(member[0]), isHeld, nowMs);
+    if (crash !== undefined && Date.parse(crash.at) < explainedFromMs) crashes.push(crash);
   }
   return crashes.sort((a, b) => sampleRankOf(a.id) - sampleRankOf(b.id)).slice(0, CRASHES_MAX);
+}
+
+/**
+ * Returns the crash that counts against a device, if any. That is its first crash since its latest change.
+ *
+ * While crashes hold the rollout, an earlier crash also counts until the device has lasted twice as long with its latest
+ * change. Any new secret restarts the containers, so a version that crashes after some minutes would otherwise look
+ * cured, and reach more devices.
+ */
+function countingCrash([id, target]: Member, earlier: Crash | undefined, isHeld: boolean, nowMs: number) {
+  const { fault, hasRestarted, silentSinceMs, tookAtMs = 0 } = target;
+  if (earlier !== undefined && Date.parse(earlier.at) >= tookAtMs) return earlier;
+  if (hasRestarted && fault === "crash") {
+    const atMs = Math.max(nowMs, tookAtMs);
+    const lastedMs = Math.min(atMs - tookAtMs, SOON_AFTER_MS);
+    return { id, at: instantAt(atMs), afterS: Math.ceil(lastedMs / 1_000) };
+  }
+  if (!isHeld || earlier === undefined) return undefined;
+  const probationMs = PROBATION_FACTOR * Math.max((earlier.afterS ?? 0) * 1_000, CHECK_INTERVAL_MS);
+  return (silentSinceMs ?? nowMs) < tookAtMs + probationMs ? earlier : undefined;
 }
 
 /**

@@ -37,7 +37,7 @@ export function adjustRecordForClockStep(record: RolloutRecord, byMs: number, no
     cohorts: cohorts?.map(({ passedAt, soaks, ...cohort }) =>
       defined({ ...cohort, soaks: soaks.map(adjustSoak), passedAt: passedAt && adjustInstant(passedAt, byMs) })
     ),
-    crashes: crashes?.map(({ at, id }) => ({ id, at: adjustInstant(at) })),
+    crashes: crashes?.map((crash) => ({ ...crash, at: adjustInstant(crash.at) })),
     doubtedAt: doubtedAt && adjustInstant(doubtedAt, byMs),
     outageAt: outageAt && adjustInstant(outageAt, byMs),
     stableAt: stableAt && adjustInstant(stableAt, byMs),

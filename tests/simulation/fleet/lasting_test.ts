@@ -139,6 +139,23 @@ Deno.test("a secret mistyped during a workload's rollout is named, and an undo k
   await shop.until(`fewer than ${promised} went back`, () => shop.running(1) >= promised);
 });
 
+Deno.test("a new secret does not end the hold of a workload that crashes after some minutes", async () => {
+  await using shop = await Shop.after(1, 14, [1]);
+  const latecomer = shop.machines.get("till-13");
+  assert(latecomer !== undefined);
+  latecomer.hasNetwork = false;
+  await shop.run(300);
+  shop.flaws.set(2, { symptom: "crashes", afterS: 400 });
+  await shop.deploy(2);
+  await shop.run(720);
+  const reason = async () => (await shop.resource("deployment"))?.status?.rollout?.hold?.reason;
+  assertEquals(await reason(), "DevicesRestarting");
+  latecomer.hasNetwork = true;
+  await shop.setSecret(GROUP, "second");
+  await shop.run(900);
+  assertEquals([await reason(), latecomer.runs.deployment?.content], ["DevicesRestarting", 1]);
+});
+
 Deno.test("a workload that silences its devices before they report is held, and a retry reaches no more of them", async () => {
   await using shop = await Shop.after(1, 24, [1]);
   shop.flaws.set(2, { symptom: "silences", afterS: 0 });
