@@ -183,13 +183,15 @@ export class Admin {
 
   /**
    * Only a canary that failed or was taken away needs a person, or a wave whose devices were taken away, or changed devices
-   * that stay silent for good, or fail although nothing showed that before.
+   * that stay silent or keep falling silent, or fail although nothing showed that before.
    */
   #needsPerson(kind: Kind, { device = "", reason }: RolloutHold): boolean {
     const { blame, lost, truth, withdrawn, world } = this.#stage;
     const staysAway = (one: Machine) => lost.has(one) || !one.hasNetwork && !truth.restless.has(one);
     if (reason === "DevicesSilent") {
-      return this.#stage.machines.filter(staysAway).length >= HARMED_MIN && this.#isBlameFair(kind);
+      // A device that keeps coming and going never stays online long enough to end its probation.
+      const missed = this.#stage.machines.filter((one) => staysAway(one) || truth.restless.has(one));
+      return missed.length >= HARMED_MIN && this.#isBlameFair(kind);
     }
     // Devices that are switched off and on four times after a release look like agents that crash.
     const rebooting = this.#stage.machines.filter(rebootsOften);
