@@ -30,7 +30,10 @@ export interface Mishap extends Period {
   /** The devices that lose their network, and those whose application fails its health check. */
   readonly offline?: readonly PlannedDevice[];
   readonly unhealthy?: readonly PlannedDevice[];
-  /** From when `fleetctl status` must be urgent. A mishap without this time must wake nobody. */
+  /**
+   * From when `fleetctl status` must be urgent. A mishap without this time must wake nobody. With `Infinity`, it may wake
+   * somebody, but need not.
+   */
   readonly urgentFrom?: number;
 }
 
@@ -108,7 +111,21 @@ function shops(dice: Dice, size = 4): Calendar {
   const badDays = [3, 4, 8, 10, ...openDays.filter((day) => day % 2 === 0 && isOrdinary(day))];
   const mishaps = badDays.flatMap((day, index) => kinds[index % kinds.length]?.(day) ?? []);
   mishaps.push({ title: "no shop comes back a week after the holiday", offline: devices, ...morning(holiday + 7) });
-  return { devices, mishaps, unusual };
+  const expected = mishaps.map((one) =>
+    one.urgentFrom !== undefined && looksWeekly(one, mishaps) ? { ...one, urgentFrom: Infinity } : one
+  );
+  return { devices, mishaps: expected, unusual };
+}
+
+/**
+ * Whether a device of this outage has lost its network twice before at about that hour on that weekday. The manual calls
+ * such a device off as usual.
+ */
+function looksWeekly({ from, offline = [] }: Mishap, mishaps: readonly Mishap[]): boolean {
+  const alike = mishaps.filter((other) =>
+    [1, 2, 3, 4, 5].some((weeks) => Math.abs(from - weeks * 7 * DAY - other.from) <= 90)
+  );
+  return offline.some((device) => alike.filter((other) => other.offline?.includes(device)).length >= 2);
 }
 
 /** Vehicles with the label `intermittent`, in depots of three. They make two trips on most days, at any hour of daylight. */
