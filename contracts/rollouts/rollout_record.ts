@@ -320,8 +320,8 @@ export type RolloutRecord = {
   /** When the rollout's observation period began. */
   readonly stableAt?: string;
   /**
-   * The devices whose containers have crashed since they took the change, until the observation ends. `afterS` is how
-   * many seconds a device had lasted with the change, up to an hour.
+   * The devices whose container crashes count against the change, until the observation ends. `afterS` is how many
+   * seconds a device had run the change before it crashed, up to an hour.
    */
   readonly crashes?: { readonly id: string; readonly at: string; readonly afterS?: number }[];
   /**

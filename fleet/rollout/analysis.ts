@@ -8,7 +8,7 @@
 import { instantAt } from "../../contracts/core/formats.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { RolloutFacts } from "./change.ts";
-import { type Crashes, nextCrashes, nextOutageAt, sampleOf } from "./crashes.ts";
+import { type Crashes, crashProbationText, nextCrashes, nextOutageAt, sampleOf } from "./crashes.ts";
 import {
   areMany,
   areMost,
@@ -39,7 +39,7 @@ export interface Analysis {
    * The rollout's record stores `dying`, and also these fields:
    *
    * - `doubtedAt`: since when it is unclear whether the change or an outage has silenced devices.
-   * - `crashes`: the devices that have crashed since they installed the change.
+   * - `crashes`: the devices whose crashes count against the change.
    * - `outageAt`: when devices were last seen crashing both with and without the change.
    */
   readonly dying?: number | undefined;
@@ -104,7 +104,7 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
     (fault === "crash" && !isOutage) || (remembered.has(id) && fault !== "change")
   );
   const silent = silentAmong(changed, record, facts);
-  const verdict = judgeCrashes(crashed, sampleOf(crashes, changed), comparison, facts) ??
+  const verdict = judgeCrashes(crashed, crashes, comparison, facts) ??
     judgeSilence(silent, comparison, record, facts);
   return {
     problem: verdict?.problem ?? (isOutage ? undefined : brakeProblem(changed, record, facts)),
@@ -134,24 +134,21 @@ function compare(record: RolloutRecord, { nowMs, targets }: RolloutFacts): Compa
   return { changed, baseline, baselineCrashes: crashesAmong(baseline, firstMs) };
 }
 
-/**
- * Returns a `DevicesRestarting` verdict if the change is to blame for the crashes in some group of devices.
- *
- * @param sample The subset of the updated devices for which the rollout keeps track of every crash
- */
+/** Returns a `DevicesRestarting` verdict if the change is to blame for the crashes in some group of devices. */
 function judgeCrashes(
   crashed: readonly Member[],
-  sample: readonly Member[],
+  remembered: Crashes,
   { baselineCrashes, changed }: Comparison,
   facts: RolloutFacts,
 ): Verdict | undefined {
   const verdictOn = (group: Group, devices: string): Verdict => {
     const message = `${countText(group, devices)} have restarted or keep failing on ${facts.change.title}; ` +
-      baselineText(baselineCrashes, "do");
+      baselineText(baselineCrashes, "do") + crashProbationText(remembered, group.hit);
     return { problem: problemOf("DevicesRestarting", message, group), dying: group.hit.length };
   };
   const [group] = blamedGroups(changed, crashed, facts);
   if (group !== undefined) return verdictOn(group, "devices");
+  const sample = sampleOf(remembered, changed);
   if (sample.length === changed.length) return undefined;
   const sampled = new Set(sample);
   const [sampledGroup] = blamedGroups(sample, crashed.filter((member) => sampled.has(member)), facts);

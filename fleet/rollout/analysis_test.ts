@@ -1,4 +1,4 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertMatch } from "@std/assert";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import {
@@ -198,15 +198,21 @@ Deno.test("a crash is forgotten when its device takes another change, and left t
 Deno.test("during a hold, a crash counts until the device has lasted twice as long with another change", () => {
   const hold = { id: "h", reason: "DevicesRestarting", message: "" };
   const tookAtMs = START_MS + 3 * HOUR_MS;
-  const isHeld = (crashMinute: number, minutesSinceChange: number, state: Partial<Target> = {}) => {
+  const problemAt = (crashMinute: number, minutesSinceChange: number, state: Partial<Target> = {}) => {
     const { crashes = [] } = analysisOf([[5, RESTARTED]], {}, crashMinute * MINUTE_MS);
     const afterMs = 3 * HOUR_MS + minutesSinceChange * MINUTE_MS;
-    return analysisOf([[5, DONE, { tookAtMs, ...state }]], { crashes, hold }, afterMs).problem?.reason === hold.reason;
+    return analysisOf([[5, DONE, { tookAtMs, ...state }]], { crashes, hold }, afterMs).problem;
   };
+  const isHeld = (...when: Parameters<typeof problemAt>) => problemAt(...when)?.reason === hold.reason;
+  assertMatch(problemAt(10, 1)?.message ?? "", /; 5 got another change, but must run for twice as long as before$/);
   assertEquals([isHeld(10, 19.9), isHeld(10, 20)], [true, false]);
   assertEquals([isHeld(0, 1.9), isHeld(0, 2)], [true, false]);
   assertEquals([isHeld(150, 119.9), isHeld(150, 120)], [true, false]);
   assertEquals([isHeld(10, 60, silent(199)), isHeld(10, 60, silent(200))], [true, false]);
+  const backAtMs = tookAtMs + 10 * HOUR_MS;
+  const comeback = { leftAtMs: tookAtMs, backAtMs, hourEndsMs: backAtMs + HOUR_MS, probationEndsMs: backAtMs };
+  assertEquals([isHeld(10, 619.9, { comeback }), isHeld(10, 620, { comeback })], [true, false]);
+  assertEquals(isHeld(10, 60, { stage: "underWay" }), true);
 });
 
 Deno.test("an outage excuses the crashes that came with it, and no earlier ones", () => {

@@ -36,8 +36,8 @@ export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, now
 }
 
 /**
- * Updates the list of devices that have crashed during a rollout. A device leaves the list when it gets another change,
- * such as a corrected secret. It also leaves if an outage explains its crash.
+ * Updates the list of devices that have crashed during a rollout. A device leaves the list if an outage explains its
+ * crash, or if another change, such as a corrected secret, may have cured it (see {@link countingCrash}).
  *
  * @param outageSinceMs The start of a current or recent outage: a period in which unchanged devices crash too
  */
@@ -61,12 +61,12 @@ export function nextCrashes(
 /**
  * Returns the crash that counts against a device, if any. That is its first crash since its latest change.
  *
- * While crashes hold the rollout, an earlier crash also counts until the device has lasted twice as long with its latest
- * change. Any new secret restarts the containers, so a version that crashes after some minutes would otherwise look
- * cured, and reach more devices.
+ * While crashes hold the rollout, an earlier crash also counts, until the device has stayed online with its latest
+ * change twice as long as it lasted before. Any new secret restarts the containers, so a version that crashes after some
+ * minutes would otherwise look cured, and reach more devices.
  */
 function countingCrash([id, target]: Member, earlier: Crash | undefined, isHeld: boolean, nowMs: number) {
-  const { fault, hasRestarted, silentSinceMs, tookAtMs = 0 } = target;
+  const { comeback, fault, hasRestarted, silentSinceMs, stage, tookAtMs = 0 } = target;
   if (earlier !== undefined && Date.parse(earlier.at) >= tookAtMs) return earlier;
   if (hasRestarted && fault === "crash") {
     const atMs = Math.max(nowMs, tookAtMs);
@@ -75,7 +75,19 @@ function countingCrash([id, target]: Member, earlier: Crash | undefined, isHeld:
   }
   if (!isHeld || earlier === undefined) return undefined;
   const probationMs = PROBATION_FACTOR * Math.max((earlier.afterS ?? 0) * 1_000, CHECK_INTERVAL_MS);
-  return (silentSinceMs ?? nowMs) < tookAtMs + probationMs ? earlier : undefined;
+  const onlineMs = (silentSinceMs ?? nowMs) - (comeback?.backAtMs ?? tookAtMs);
+  // While a change is under way, `tookAtMs` can still be the time of the device's previous report.
+  return stage === "underWay" || onlineMs < probationMs ? earlier : undefined;
+}
+
+/**
+ * Returns a note that explains why a `DevicesRestarting` message counts devices (`hit`) that have not crashed since
+ * their latest change. Empty if there are no such devices.
+ */
+export function crashProbationText(crashes: Crashes, hit: readonly Member[]): string {
+  const times = new Map(crashes.map(({ at, id }) => [id, Date.parse(at)]));
+  const count = hit.filter(([id, { tookAtMs = 0 }]) => (times.get(id) ?? Infinity) < tookAtMs).length;
+  return count === 0 ? "" : `; ${count} got another change, but must run for twice as long as before`;
 }
 
 /**
