@@ -39,8 +39,9 @@ export class PlacementReferee {
     else if (hasContainer && !this.#strayingSinceMs.has(machine)) this.#hasContainer.add(machine);
     else if (!hasContainer) assert(!this.#hasContainer.has(machine), `${machine.id} has lost its container`);
     if (!hasContainer) return void this.#strayingSinceMs.delete(machine);
-    if (isTarget) return;
-    const canBeTold = machine.isOnline && !onHold.has(machine.id) && nowMs >= this.#retainedUntilMs;
+    if (isTarget && !this.#strayingSinceMs.has(machine)) return;
+    // A device that is a target again can keep its container throughout. Its next removal gets the full time.
+    const canBeTold = !isTarget && machine.isOnline && !onHold.has(machine.id) && nowMs >= this.#retainedUntilMs;
     const sinceMs = canBeTold ? Math.max(this.#strayingSinceMs.get(machine) ?? nowMs, unattendedUntilMs) : nowMs;
     this.#strayingSinceMs.set(machine, sinceMs);
     assert(nowMs - sinceMs <= REMOVED_WITHIN_MS, `${machine.id} is no target, but keeps its container`);
