@@ -190,7 +190,8 @@ export class Admin {
     const staysAway = (one: Machine) => lost.has(one) || !one.hasNetwork && !truth.restless.has(one);
     if (reason === "DevicesSilent") {
       // A device that keeps coming and going never stays online long enough to end its probation.
-      const missed = this.#stage.machines.filter((one) => staysAway(one) || truth.restless.has(one));
+      const restless = truth.takers(kind).filter((one) => truth.restless.has(one));
+      const missed = this.#stage.machines.filter((one) => staysAway(one) || restless.includes(one));
       return missed.length >= HARMED_MIN && this.#isBlameFair(kind);
     }
     // Devices that are switched off and on four times after a release look like agents that crash.

@@ -118,14 +118,15 @@ function shops(dice: Dice, size = 4): Calendar {
 }
 
 /**
- * Whether a device of this outage has lost its network twice before at about that hour on that weekday. The manual calls
+ * Whether every device of this outage has lost its network twice before at about that hour on that weekday. The manual calls
  * such a device off as usual.
  */
 function looksWeekly({ from, offline = [] }: Mishap, mishaps: readonly Mishap[]): boolean {
   const alike = mishaps.filter((other) =>
     [1, 2, 3, 4, 5].some((weeks) => Math.abs(from - weeks * 7 * DAY - other.from) <= 90)
   );
-  return offline.some((device) => alike.filter((other) => other.offline?.includes(device)).length >= 2);
+  const isUsual = (device: PlannedDevice) => alike.filter((other) => other.offline?.includes(device)).length >= 2;
+  return offline.length > 0 && offline.every(isUsual);
 }
 
 /** Vehicles with the label `intermittent`, in depots of three. They make two trips on most days, at any hour of daylight. */
