@@ -12,7 +12,7 @@ import { judgedSinceMs } from "./analysis.ts";
 import { type Attempt, judgeAttempt, type SoakFacts } from "./attempt.ts";
 import type { RolloutFacts } from "./change.ts";
 import { isTurnOf, placesOf } from "./gate.ts";
-import { fellSilent, isPresent, type Target, UNNOTICED_MS } from "./target.ts";
+import { fellSilent, isPresent, type Target, UNKNOWN_ARCHITECTURE, UNNOTICED_MS } from "./target.ts";
 
 /**
  * Devices that already have the change are added to ("adopted" by) the current wave, but only until it has this many
@@ -46,9 +46,9 @@ export function attemptIn(cohort: Cohort, id: string, facts: WaveFacts): Attempt
 
 /** Returns the cohorts with updated lists: which devices have started, have passed or have dropped out of the wave. */
 export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] {
-  const known = record.cohorts ?? [];
-  const listed = new Set(known.flatMap(placesOf));
   const sinceMs = judgedSinceMs(record, facts.nowMs);
+  const known = (record.cohorts ?? []).map((cohort) => withoutIdentified(cohort, sinceMs, facts));
+  const listed = new Set(known.flatMap(placesOf));
   // Collect, for each cohort, the devices that have the change but are missing from the rollout's record. That happens
   // after a retry, a restore from backup, or the loss of the record.
   const begun = known.filter((cohort) => cohort.wave > 1 || placesOf(cohort).length > 0);
@@ -67,6 +67,25 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
     const adopted = ids.slice(0, Math.max(0, ADOPTED_MAX - placesOf(cohort).length));
     const placed = withStarts({ ...cohort, offered: [...cohort.offered, ...adopted] }, record, facts);
     return withResults(placed, facts);
+  });
+}
+
+/**
+ * Removes from a cohort of unknown architecture the devices that have begun the change, and whose architecture is known
+ * by now. Their own cohort then adopts them. Otherwise its first wave would admit ten devices besides them.
+ */
+function withoutIdentified(cohort: Cohort, sinceMs: number, { targets }: WaveFacts): Cohort {
+  if (!cohort.name.startsWith(UNKNOWN_ARCHITECTURE)) return cohort;
+  const stays = (id: string) => {
+    const target = targets.get(id);
+    return !hasBegun(target, sinceMs) || target?.cohort.startsWith(UNKNOWN_ARCHITECTURE);
+  };
+  const { leaving, offered, started } = cohort;
+  return defined({
+    ...cohort,
+    offered: offered.filter(stays),
+    started: started.filter(stays),
+    leaving: leaving?.filter(stays),
   });
 }
 

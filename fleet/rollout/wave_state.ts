@@ -46,8 +46,6 @@ export interface Wave {
   readonly cohorts: readonly Cohort[];
   readonly number: number;
   readonly size: number;
-  /** How many places the wave must leave empty for now. See {@link unknownAtRisk}. */
-  readonly reserved: number;
   readonly places: readonly Place[];
   /** Devices with an inconclusive result, such as a failed download. They do not count towards the wave's size. */
   readonly spared: readonly Place[];
@@ -67,11 +65,12 @@ export interface Wave {
  */
 export function wavesOf(record: RolloutRecord, facts: WaveFacts): Wave[] {
   const limited = record.cohorts?.filter(({ size }) => size !== undefined) ?? [];
+  const architecture = ({ name }: Cohort) => name.split(" ")[0];
   // A cohort is a group of similar devices. All cohorts of one architecture share a single first wave. A cohort of
   // unknown architecture could belong to any of them, so it shares with all.
   const shareFirstWave = (a: Cohort, b: Cohort) =>
     a.wave === 1 && b.wave === 1 &&
-    (architectureOf(a) === architectureOf(b) || architectureOf(a) === UNKNOWN_ARCHITECTURE);
+    (architecture(a) === architecture(b) || architecture(a) === UNKNOWN_ARCHITECTURE);
   const pools = limited.map((cohort) => limited.filter((other) => other === cohort || shareFirstWave(cohort, other)));
   const distinct = new Map(pools.map((pool) => [pool.map(({ name }) => name).join(), pool]));
   return [...distinct.values()].map((pool) => waveOf(pool, record, facts));
@@ -101,33 +100,12 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
     cohorts,
     number,
     size,
-    reserved: number === 1 ? unknownAtRisk(record, names) : 0,
     places: all.filter((place) => !spared.has(place)),
     spared: [...spared],
     excused,
     waiting: takesImpaired ? candidates : candidates.filter(([, target]) => !isImpaired(target)),
     refusesFailing: !takesImpaired && candidates.some(([, { isOnline, prior }]) => isOnline && prior === "failing"),
   };
-}
-
-/**
- * Counts the devices that got a first-wave place before their architecture was known, and have neither passed nor been
- * excused. They could have any architecture, so every first wave leaves room for them.
- *
- * @param counted The cohorts whose devices the wave counts already
- */
-function unknownAtRisk({ cohorts = [] }: RolloutRecord, counted: readonly string[]): number {
-  let count = 0;
-  for (const cohort of cohorts) {
-    const { excused = 0, name, succeeded, wave } = cohort;
-    if (wave > 1 || architectureOf(cohort) !== UNKNOWN_ARCHITECTURE || counted.includes(name)) continue;
-    count += Math.max(0, placesOf(cohort).length - succeeded.length - excused);
-  }
-  return count;
-}
-
-function architectureOf({ name }: Cohort): string | undefined {
-  return name.split(" ")[0];
 }
 
 /**

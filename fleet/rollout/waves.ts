@@ -173,7 +173,7 @@ function admit(wave: Wave, facts: WaveFacts): Cohort[] {
 }
 
 function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
-  const room = roomIn(wave) - wave.reserved;
+  const room = roomIn(wave);
   if (wave.waiting.length === 0) return [];
   if (wave.number > 1) return room > 0 ? highestRanked(wave.waiting, room) : [];
   const draw = (waiting: readonly Member[], count: number) =>
@@ -193,7 +193,7 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
   // A bad change must harm at most ten devices in the first wave. Assume that it has harmed each device that has not
   // passed, unless a user has accepted that device's failure.
   const unpassed = wave.places.length - placesWithRole(wave, "passed").length - wave.excused;
-  const extraRoom = FIRST_WAVE_SIZE - wave.reserved - Math.max(0, unpassed);
+  const extraRoom = FIRST_WAVE_SIZE - Math.max(0, unpassed);
   // Devices are picked per label value, so one device can be picked twice. The map removes such duplicates.
   return extraRoom > 0 ? [...new Map(more)].slice(0, extraRoom) : [];
 }

@@ -56,24 +56,16 @@ Deno.test("a bad change reaches ten devices of each architecture, whatever their
   assertEquals([fleet.step(() => FAILED), fleet.step(), fleet.record?.hold?.reason], [20, 0, "WaveFailed"]);
 });
 
-/** A fleet in which three devices started before their architecture was known, and thirty more come online afterwards. */
-function fleetWithNewcomers(): Fleet {
-  const fleet = new Fleet({ unknown: 3, x86_64: 1 });
-  fleet.step(({ cohort }) => cohort === "unknown" ? { stage: "underWay", cohort: "x86_64" } : DONE);
-  for (let index = 0; index < 30; index++) fleet.targets.set(`later-${index}`, { ...DUE, cohort: "x86_64" });
-  return fleet;
-}
-
-Deno.test("devices that started before their architecture was known count among the first ten", () => {
-  const fleet = fleetWithNewcomers();
+Deno.test("devices that started before their architecture was known count among its first ten, and no other's", () => {
+  const fleet = new Fleet({ unknown: 3 });
+  assertEquals(fleet.step(() => ({ stage: "underWay", toldAtMs: 0, cohort: "x86_64" })), 3);
+  for (const cohort of ["x86_64", "aarch64"]) {
+    for (let index = 0; index < 30; index++) fleet.targets.set(`d${fleet.targets.size}`, { ...DUE, cohort });
+  }
   fleet.step(() => ({ stage: "underWay" }));
-  assertEquals([...fleet.targets.values()].filter(({ stage }) => stage !== "due").length, 10);
-});
-
-Deno.test("a first wave widens although it has left room for such devices", () => {
-  const fleet = fleetWithNewcomers();
-  for (const [id, target] of [...fleet.targets].slice(0, 3)) fleet.targets.set(id, { ...target, ...FAILED });
-  assertEquals([fleet.step(), fleet.step()], [6, 24]);
+  const started = [...fleet.targets.values()].filter(({ stage }) => stage !== "due");
+  const countOn = (arch: string) => started.filter(({ cohort }) => cohort === arch).length;
+  assertEquals([countOn("x86_64"), countOn("aarch64")], [10, 10]);
 });
 
 Deno.test("devices that fell silent keep their places in a retry", () => {
