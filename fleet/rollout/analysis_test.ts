@@ -204,7 +204,10 @@ Deno.test("during a hold, a crash counts until the device has lasted twice as lo
     return analysisOf([[5, DONE, { tookAtMs, ...state }]], { crashes, hold }, afterMs).problem;
   };
   const isHeld = (...when: Parameters<typeof problemAt>) => problemAt(...when)?.reason === hold.reason;
-  assertMatch(problemAt(10, 1)?.message ?? "", /; 5 got another change, but must run for twice as long as before$/);
+  assertMatch(
+    problemAt(10, 1)?.message ?? "",
+    /; 5 got another change, but must stay online for twice as long as before$/,
+  );
   assertEquals([isHeld(10, 19.9), isHeld(10, 20)], [true, false]);
   assertEquals([isHeld(0, 1.9), isHeld(0, 2)], [true, false]);
   assertEquals([isHeld(150, 119.9), isHeld(150, 120)], [true, false]);

@@ -87,7 +87,7 @@ function countingCrash([id, target]: Member, earlier: Crash | undefined, isHeld:
 export function crashProbationText(crashes: Crashes, hit: readonly Member[]): string {
   const times = new Map(crashes.map(({ at, id }) => [id, Date.parse(at)]));
   const count = hit.filter(([id, { tookAtMs = 0 }]) => (times.get(id) ?? Infinity) < tookAtMs).length;
-  return count === 0 ? "" : `; ${count} got another change, but must run for twice as long as before`;
+  return count === 0 ? "" : `; ${count} got another change, but must stay online for twice as long as before`;
 }
 
 /**
