@@ -46,9 +46,9 @@ export function attemptIn(cohort: Cohort, id: string, facts: WaveFacts): Attempt
 
 /** Returns the cohorts with updated lists: which devices have started, have passed or have dropped out of the wave. */
 export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] {
-  const sinceMs = judgedSinceMs(record, facts.nowMs);
-  const known = (record.cohorts ?? []).map((cohort) => withoutIdentified(cohort, sinceMs, facts));
+  const known = (record.cohorts ?? []).map((cohort) => withoutIdentified(cohort, record, facts));
   const listed = new Set(known.flatMap(placesOf));
+  const sinceMs = judgedSinceMs(record, facts.nowMs);
   // Collect, for each cohort, the devices that have the change but are missing from the rollout's record. That happens
   // after a retry, a restore from backup, or the loss of the record.
   const begun = known.filter((cohort) => cohort.wave > 1 || placesOf(cohort).length > 0);
@@ -73,12 +73,19 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
 /**
  * Removes from a cohort of unknown architecture the devices that have begun the change, and whose architecture is known
  * by now. Their own cohort then adopts them. Otherwise its first wave would admit ten devices besides them.
+ *
+ * A device stays if its own cohort is past the first wave, because its place would go to another device before it had
+ * passed. It also stays if the move would lose its soak, or a failure that a user has excused.
  */
-function withoutIdentified(cohort: Cohort, sinceMs: number, { targets }: WaveFacts): Cohort {
-  if (!cohort.name.startsWith(UNKNOWN_ARCHITECTURE)) return cohort;
+function withoutIdentified(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: WaveFacts): Cohort {
+  const { excused = 0, name, soaks } = cohort;
+  if (!name.startsWith(UNKNOWN_ARCHITECTURE) || excused > 0) return cohort;
+  const sinceMs = judgedSinceMs(record, nowMs);
   const stays = (id: string) => {
     const target = targets.get(id);
-    return !hasBegun(target, sinceMs) || target?.cohort.startsWith(UNKNOWN_ARCHITECTURE);
+    if (!hasBegun(target, sinceMs) || target?.cohort.startsWith(UNKNOWN_ARCHITECTURE)) return true;
+    const { wave = 1 } = record.cohorts?.find((own) => own.name === target?.cohort) ?? {};
+    return wave > 1 || soaks.some((soaking) => soaking.id === id);
   };
   const { leaving, offered, started } = cohort;
   return defined({

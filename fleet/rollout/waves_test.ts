@@ -2,11 +2,11 @@ import { assert, assertEquals } from "@std/assert";
 import { DEVICE_ID_MAX_CHARS, IN_FLIGHT_MAX, ROLLOUT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { type Cohort, type RolloutRecord, rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
-import { factsOf, HOUR_MS, OVERDUE_MS, target } from "../../testing/samples/rollout_samples.ts";
+import { factsOf, HOUR_MS, openRecord, OVERDUE_MS, target } from "../../testing/samples/rollout_samples.ts";
 import { releaseChange } from "../releases/staged_release.ts";
 import type { Target } from "./target.ts";
 import { placesOf } from "./gate.ts";
-import { isIdle, mustSoak, newCohort, stillSoaking } from "./places.ts";
+import { followPlaces, isIdle, mustSoak, newCohort, stillSoaking } from "./places.ts";
 import { previewRollout } from "./preview.ts";
 import type { RolloutSettings } from "./change.ts";
 
@@ -66,6 +66,19 @@ Deno.test("devices that started before their architecture was known count among 
   const started = [...fleet.targets.values()].filter(({ stage }) => stage !== "due");
   const countOn = (arch: string) => started.filter(({ cohort }) => cohort === arch).length;
   assertEquals([countOn("x86_64"), countOn("aarch64")], [10, 10]);
+});
+
+Deno.test("a device of unknown architecture keeps its place if a move would free it or lose evidence", () => {
+  const startedAfterMove = (unknown: Partial<Cohort>, own: Partial<Cohort> = {}) => {
+    const cohorts = [{ ...newCohort("unknown"), started: ["d0"], ...unknown }, { ...newCohort("x86_64"), ...own }];
+    const given = factsOf([[1, { stage: "underWay", toldAtMs: 0, cohort: "x86_64" }]]);
+    const moved = followPlaces(openRecord({ cohorts }), { ...given, soakMs: 45_000, isOutage: false });
+    return moved.filter(({ started }) => started.includes("d0")).map(({ name }) => name).join();
+  };
+  const soaks = [{ id: "d0", soak: { process: 1, since: new Date(0).toISOString() } }];
+  assertEquals(startedAfterMove({}), "x86_64");
+  assertEquals(startedAfterMove({}, { wave: 2, size: 100 }), "unknown");
+  assertEquals([startedAfterMove({ soaks }), startedAfterMove({ excused: 1 })], ["unknown", "unknown"]);
 });
 
 Deno.test("devices that fell silent keep their places in a retry", () => {
