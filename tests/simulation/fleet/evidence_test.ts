@@ -43,8 +43,11 @@ Deno.test("a workload that crashes every ten minutes stays held between crashes,
   assertEquals((await world.store.get("FleetDeployment", "web"))?.status?.ready, 16);
   assertEquals(await standing(world, "deployment"), ["Waves", "DevicesRestarting"]);
 
+  // Only a run of twice the ten minutes shows that the secret has cured the crashes.
   await world.setSecret("--group edge", "second");
-  await world.run(300);
+  await world.run(1_140);
+  assertEquals(await standing(world, "deployment"), ["Waves", "DevicesRestarting"]);
+  await world.run(420);
   assertEquals(await standing(world, "deployment"), ["Observing", undefined]);
 });
 
