@@ -18,11 +18,13 @@ import { extraSilenceMs } from "./liveness.ts";
 export const SOON_AFTER_MS = 3_600_000;
 
 /**
- * A device that went offline after a change must, once back, stay online this many times as long as it lasted before.
- * That time is its *probation*: a device that lasted 10 minutes must then last 20. The margin is needed because a fault
- * does not always take equally long to strike.
+ * Returns the *probation* of a device that failed `lastedMs` after a change: how long it must now stay online, in ms.
+ * A device that lasted 10 minutes must last 20. The margin is needed because a fault does not always take equally long
+ * to strike.
  */
-export const PROBATION_FACTOR = 2;
+export function probationAfter(lastedMs: number): number {
+  return 2 * Math.min(lastedMs, SOON_AFTER_MS);
+}
 
 /** The latest offline period of a device that went offline soon after a change, and has reconnected since. */
 export interface Comeback {
@@ -58,7 +60,7 @@ export function comebackAfter(
     lastedMs = Math.max(lastedMs, fromMs - backAtMs);
     // `lastedMs` is 0 if the device was already offline when the change was sent. The change is then not the cause, so
     // the device needs no probation.
-    const probationMs = lastedMs === 0 ? 0 : PROBATION_FACTOR * Math.min(lastedMs, SOON_AFTER_MS) + extraMs;
+    const probationMs = lastedMs === 0 ? 0 : probationAfter(lastedMs) + extraMs;
     comeback = {
       leftAtMs: fromMs,
       backAtMs: untilMs,

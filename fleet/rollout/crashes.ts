@@ -7,7 +7,7 @@
 import { instantAt } from "../../contracts/core/formats.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
-import { PROBATION_FACTOR, SOON_AFTER_MS } from "../liveness/exposure.ts";
+import { probationAfter, SOON_AFTER_MS } from "../liveness/exposure.ts";
 import { hash, type Member } from "./sample.ts";
 
 export type Crashes = NonNullable<RolloutRecord["crashes"]>;
@@ -74,7 +74,7 @@ function countingCrash([id, target]: Member, earlier: Crash | undefined, isHeld:
     return { id, at: instantAt(atMs), afterS: Math.ceil(lastedMs / 1_000) };
   }
   if (!isHeld || earlier === undefined) return undefined;
-  const probationMs = PROBATION_FACTOR * Math.max((earlier.afterS ?? 0) * 1_000, CHECK_INTERVAL_MS);
+  const probationMs = probationAfter(Math.max((earlier.afterS ?? 0) * 1_000, CHECK_INTERVAL_MS));
   const onlineMs = (silentSinceMs ?? nowMs) - (comeback?.backAtMs ?? tookAtMs);
   // While a change is under way, `tookAtMs` can still be the time of the device's previous report.
   return stage === "underWay" || onlineMs < probationMs ? earlier : undefined;
