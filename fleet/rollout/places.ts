@@ -74,12 +74,12 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
  * Removes from a cohort of unknown architecture the devices that have begun the change, and whose architecture is known
  * by now. Their own cohort then adopts them. Otherwise its first wave would admit ten devices besides them.
  *
- * A device stays if its own cohort is past the first wave, because its place would go to another device before it had
+ * A device stays if either cohort is past its first wave, because its place would go to another device before it had
  * passed. It also stays if the move would lose its soak, or a failure that a user has excused.
  */
 function withoutIdentified(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: WaveFacts): Cohort {
   const { excused = 0, name, soaks } = cohort;
-  if (!name.startsWith(UNKNOWN_ARCHITECTURE) || excused > 0) return cohort;
+  if (!name.startsWith(UNKNOWN_ARCHITECTURE) || cohort.wave > 1 || excused > 0) return cohort;
   const sinceMs = judgedSinceMs(record, nowMs);
   const stays = (id: string) => {
     const target = targets.get(id);

@@ -78,6 +78,7 @@ Deno.test("a device of unknown architecture keeps its place if a move would free
   const soaks = [{ id: "d0", soak: { process: 1, since: new Date(0).toISOString() } }];
   assertEquals(startedAfterMove({}), "x86_64");
   assertEquals(startedAfterMove({}, { wave: 2, size: 100 }), "unknown");
+  assertEquals(startedAfterMove({ wave: 2, size: 100 }), "unknown");
   assertEquals([startedAfterMove({ soaks }), startedAfterMove({ excused: 1 })], ["unknown", "unknown"]);
 });
 
