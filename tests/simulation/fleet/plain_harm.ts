@@ -13,8 +13,10 @@ import type { World } from "./world.ts";
 export const HARMED_MIN = 3;
 /** Silence takes 132 s to show, and as long again to tell from an outage. */
 export const SILENCE_NOTICED_WITHIN_S = 300;
+/** An agent looks at its containers once a minute. */
+const CHECK_INTERVAL_MS = 60_000;
 
-/** An agent looks at its containers once a minute. An older agent's own crashes show only after the fourth. */
+/** How soon an operator must notice a flaw, in seconds. An older agent's own crashes show only after the fourth. */
 export function noticedWithinS(kind: Kind, { afterS, symptom }: Flaw): number {
   if (symptom !== "crashes") return SILENCE_NOTICED_WITHIN_S;
   return kind === "release" ? 120 + 4 * afterS : 120;
@@ -62,7 +64,20 @@ function hasPlainlyCrashed(world: World, truth: Truth, machine: Machine, kind: K
   if (!machine.isOnline || start.wasFailing || (kind === "deployment" && machine.isUnhealthy)) return false;
   const fromMs = Math.max(start.atMs, machine.contact.sinceMs, truth.unattendedUntilMs);
   const untilMs = world.nowMs() - noticedWithinS(kind, flaw) * 1_000;
-  return machine.crashes.some(({ atMs, content }) => content === wish.content && atMs >= fromMs && atMs <= untilMs);
+  const crashes = machine.crashes.filter(({ atMs, content }) =>
+    content === wish.content && atMs >= fromMs && atMs <= untilMs
+  );
+  return crashes.some(({ atMs }) => kind === "release" || !hasAgentCrashedBeforeCheck(machine, atMs));
+}
+
+/**
+ * Whether the agent itself crashed before it had to check a container that crashed at `crashedAtMs`. The next agent
+ * process does not report that restart, because it counts only the restarts since its own first check as recent.
+ */
+function hasAgentCrashedBeforeCheck({ crashes }: Machine, crashedAtMs: number): boolean {
+  return crashes.some(({ atMs, kind }) =>
+    kind === "release" && atMs >= crashedAtMs && atMs < crashedAtMs + CHECK_INTERVAL_MS
+  );
 }
 
 /** Whether a device without the change has fallen silent meanwhile too, for whatever reason. */
