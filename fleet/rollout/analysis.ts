@@ -8,7 +8,7 @@
 import { instantAt } from "../../contracts/core/formats.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { RolloutFacts } from "./change.ts";
-import { type Crashes, crashProbationText, nextCrashes, nextOutageAt, sampleOf } from "./crashes.ts";
+import { type Crashes, crashProbationText, nextCrashes, nextOutageAt, precedesOutage, sampleOf } from "./crashes.ts";
 import {
   areMany,
   areMost,
@@ -87,7 +87,7 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
     // shipping right after setup, so going offline is suspicious only in the middle of the install.
     const lost = silentAmong(changed, record, facts).filter(([, { stage }]) => stage === "underWay");
     const { doubtedAt, problem } = judgeSilence(lost, comparison, record, facts) ?? {};
-    return { problem: problem ?? brakeProblem(changed, record, facts), doubtedAt, isOutage: false };
+    return { problem: problem ?? brakeProblem(changed, hasFailedByChange, record, facts), doubtedAt, isOutage: false };
   }
 
   const failed = changed.filter(([, target]) => hasFailedByChange(target));
@@ -106,8 +106,12 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const silent = silentAmong(changed, record, facts);
   const verdict = judgeCrashes(crashed, crashes, comparison, facts) ??
     judgeSilence(silent, comparison, record, facts);
+  // An outage does not excuse an install that had already failed. Otherwise it would end the hold on a bad change.
+  const failedBeforeOutage = ({ fault, tookAtMs = Infinity }: Target) =>
+    fault === "change" && precedesOutage(tookAtMs, outageMs);
+  const isFailure = isOutage ? failedBeforeOutage : hasFailedByChange;
   return {
-    problem: verdict?.problem ?? (isOutage ? undefined : brakeProblem(changed, record, facts)),
+    problem: verdict?.problem ?? brakeProblem(changed, isFailure, record, facts),
     dying: verdict?.dying ?? fewDying(new Set([...crashed, ...silent]).size, changed.length),
     doubtedAt: verdict?.doubtedAt,
     crashes: crashes.length === 0 ? undefined : crashes,
@@ -213,12 +217,13 @@ function judgeSilence(
  */
 function brakeProblem(
   changed: readonly Member[],
+  isFailure: (target: Target) => boolean,
   { members }: RolloutRecord,
   facts: RolloutFacts,
 ): Problem | undefined {
   const canaries = new Set(members.map(({ id }) => id));
   const finished = changed.filter(([id, { stage }]) => (stage === "done" || stage === "failed") && !canaries.has(id));
-  const [group] = blamedGroups(finished, finished.filter(([, target]) => hasFailedByChange(target)), facts);
+  const [group] = blamedGroups(finished, finished.filter(([, target]) => isFailure(target)), facts);
   if (group === undefined) return undefined;
   const { cohort, trait } = group;
   const { attemptNoun, title } = facts.change;

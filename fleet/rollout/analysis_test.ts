@@ -226,6 +226,17 @@ Deno.test("an outage excuses the crashes that came with it, and no earlier ones"
   assertEquals([reasonWithOutageAt(11), reasonWithOutageAt(15)], [undefined, "DevicesRestarting"]);
 });
 
+Deno.test("an outage excuses the failed installs that came with it, and no earlier ones", () => {
+  const reasonWithOutageAt = (minutes: number) => {
+    const groups: Group[] = [[5, FAILED, { tookAtMs: START_MS }], [20, {
+      failingSinceMs: START_MS + minutes * MINUTE_MS,
+    }]];
+    const { isOutage, problem } = analysisOf(groups);
+    return [isOutage, problem?.reason];
+  };
+  assertEquals([reasonWithOutageAt(2), reasonWithOutageAt(3)], [[true, undefined], [true, "BrakeApplied"]]);
+});
+
 Deno.test("crashes are remembered again ten minutes after an outage", () => {
   const remembered = (ms: number) =>
     analysisOf([[5, RESTARTED], [20]], { outageAt: instantAfter(0) }, ms).crashes?.length;

@@ -35,6 +35,11 @@ export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, now
   return ageMs < RECOVERY_MS ? outageAt : undefined;
 }
 
+/** Whether a failure at `atMs` came too early for an outage to explain it. Also true if there is no outage. */
+export function precedesOutage(atMs: number, outageSinceMs = Infinity): boolean {
+  return atMs < outageSinceMs - OUTAGE_SPREAD_MS;
+}
+
 /**
  * Updates the list of devices that have crashed during a rollout. A device leaves the list if an outage explains its
  * crash, or if another change, such as a corrected secret, may have cured it (see {@link countingCrash}).
@@ -49,11 +54,10 @@ export function nextCrashes(
 ): Crashes {
   const earlierCrashes = new Map(remembered.map((crash) => [crash.id, crash]));
   const isHeld = hold?.reason === "DevicesRestarting";
-  const explainedFromMs = (outageSinceMs ?? Infinity) - OUTAGE_SPREAD_MS;
   const crashes: Crashes = [];
   for (const member of changed) {
     const crash = countingCrash(member, earlierCrashes.get(member[0]), isHeld, nowMs);
-    if (crash !== undefined && Date.parse(crash.at) < explainedFromMs) crashes.push(crash);
+    if (crash !== undefined && precedesOutage(Date.parse(crash.at), outageSinceMs)) crashes.push(crash);
   }
   return crashes.sort((a, b) => sampleRankOf(a.id) - sampleRankOf(b.id)).slice(0, CRASHES_MAX);
 }
