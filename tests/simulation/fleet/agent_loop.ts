@@ -73,6 +73,8 @@ export class AgentLoop {
   wasFailingBeforeSecret = false;
   /** When it last stopped a running container for one that it was told to run. */
   lastSwitch: { readonly atMs: number; readonly content: number; readonly isFix: boolean } | undefined;
+  /** Each time at which it reported that the first deployment had failed. */
+  readonly failureReportsMs: number[] = [];
   readonly #machine: Host;
   readonly #world: Mailbox;
   readonly #podman: Podman;
@@ -261,7 +263,9 @@ export class AgentLoop {
       const status = { schema: 1, deviceId: machine.id, ...view, since, updatedAt: now };
       machine.say(BUCKETS.deploymentStatus, deploymentStatusKey(machine.id, view.deploymentId), status);
       const kind = DEPLOYMENTS.find((kind) => RESOURCES[kind].name === view.name);
-      if (kind !== undefined && view.phase === "failed") machine.failedAtMs[kind] = this.#world.nowMs();
+      if (kind === undefined || view.phase !== "failed") continue;
+      machine.failedAtMs[kind] = this.#world.nowMs();
+      if (kind === "deployment") this.failureReportsMs.push(this.#world.nowMs());
     }
     for (const id of this.#statuses.keys()) {
       if (!isWhole || views.some(({ deploymentId }) => deploymentId === id)) continue;

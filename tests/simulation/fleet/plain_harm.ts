@@ -67,17 +67,17 @@ function hasPlainlyCrashed(world: World, truth: Truth, machine: Machine, kind: K
   const crashes = machine.crashes.filter(({ atMs, content }) =>
     content === wish.content && atMs >= fromMs && atMs <= untilMs
   );
-  return crashes.some(({ atMs }) => kind === "release" || !hasAgentCrashedBeforeCheck(machine, atMs));
+  return crashes.some(({ atMs }) => kind === "release" || !isLostWithAgent(machine, atMs));
 }
 
 /**
- * Whether the agent itself crashed before it had to check a container that crashed at `crashedAtMs`. The next agent
- * process does not report that restart, because it counts only the restarts since its own first check as recent.
+ * Whether a container's crash at `crashedAtMs` went unreported because the agent itself crashed before its next check.
+ * The next agent process counts only the restarts since its own first check as recent.
  */
-function hasAgentCrashedBeforeCheck({ crashes }: Machine, crashedAtMs: number): boolean {
-  return crashes.some(({ atMs, kind }) =>
-    kind === "release" && atMs >= crashedAtMs && atMs < crashedAtMs + CHECK_INTERVAL_MS
-  );
+function isLostWithAgent({ crashes, workload }: Machine, crashedAtMs: number): boolean {
+  const isBeforeCheck = (atMs: number) => atMs >= crashedAtMs && atMs < crashedAtMs + CHECK_INTERVAL_MS;
+  if (workload.failureReportsMs.some(isBeforeCheck)) return false;
+  return crashes.some(({ atMs, kind }) => kind === "release" && isBeforeCheck(atMs));
 }
 
 /** Whether a device without the change has fallen silent meanwhile too, for whatever reason. */
