@@ -242,6 +242,7 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
       : undefined,
     tookAtMs,
     comeback: comebackAfter(tookAtMs, view.device),
+    failedAtMs: stage === "failed" && report ? failingSinceMs(entry, report) : undefined,
     failingSinceMs: crashesOnStable && report ? failingSinceMs(entry, report) : undefined,
     ...silence,
     heartbeatAtMs,

@@ -107,8 +107,8 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const verdict = judgeCrashes(crashed, crashes, comparison, facts) ??
     judgeSilence(silent, comparison, record, facts);
   // An outage does not excuse an install that had already failed. Otherwise it would end the hold on a bad change.
-  const failedBeforeOutage = ({ fault, tookAtMs = Infinity }: Target) =>
-    fault === "change" && precedesOutage(tookAtMs, outageMs);
+  const failedBeforeOutage = ({ failedAtMs, fault, tookAtMs = Infinity }: Target) =>
+    fault === "change" && precedesOutage(failedAtMs ?? tookAtMs, outageMs);
   const isFailure = isOutage ? failedBeforeOutage : hasFailedByChange;
   return {
     problem: verdict?.problem ?? brakeProblem(changed, isFailure, record, facts),

@@ -237,6 +237,14 @@ Deno.test("an outage excuses the failed installs that came with it, and no earli
   assertEquals([reasonWithOutageAt(2), reasonWithOutageAt(3)], [[true, undefined], [true, "BrakeApplied"]]);
 });
 
+Deno.test("an outage excuses an earlier install that was rolled back during the outage", () => {
+  const outageMs = START_MS + 5 * MINUTE_MS;
+  const groups: Group[] = [[5, FAILED, { tookAtMs: START_MS, failedAtMs: outageMs }], [20, {
+    failingSinceMs: outageMs,
+  }]];
+  assertEquals(analysisOf(groups).problem, undefined);
+});
+
 Deno.test("crashes are remembered again ten minutes after an outage", () => {
   const remembered = (ms: number) =>
     analysisOf([[5, RESTARTED], [20]], { outageAt: instantAfter(0) }, ms).crashes?.length;

@@ -85,6 +85,8 @@ export interface Target {
    * Set if the device went offline soon after installing the change, and came back, even if it is now offline again.
    */
   readonly comeback?: Comeback | undefined;
+  /** When the change began to fail on the device. Set only where that can be later than `tookAtMs`. */
+  readonly failedAtMs?: number | undefined;
   /** When the device began to crash on the version that it ran before this change. */
   readonly failingSinceMs: number | undefined;
   readonly silentSinceMs: number | undefined;
