@@ -29,6 +29,7 @@ import {
   calloutCheck,
   certificateCheck,
   diskCheck,
+  handshakeCheck,
   lossCheck,
   RefusedStatuses,
   replicaCheck,
@@ -195,13 +196,14 @@ function* checkServers(alarms: AlarmContext, admin: BusAdmin, { backupStamp, mon
     signal,
   );
   yield maintainAlarm(alarms, "disk", diskCheck(bus, clock), signal);
-  if (backupStamp !== undefined) yield maintainAlarm(alarms, "backup", backupCheck(backupStamp, clock), signal);
+  yield maintainAlarm(alarms, "backup", backupCheck(bus, backupStamp, clock), signal);
   if (servers === undefined) return;
   const heartbeatsCheck = async () => await servers.isReplicatedInMemory(BUCKETS.deviceHeartbeat) ? {} : undefined;
   yield maintainAlarm(alarms, "heartbeats", heartbeatsCheck, signal);
   yield maintainAlarm(alarms, "replicas", replicaCheck(servers, clock), signal);
   const expectsCallout = () => servers.expectsCallout && !unavailable?.has(BUCKETS.logins);
   yield maintainAlarm(alarms, "callout", calloutCheck(bus, clock, expectsCallout), signal);
+  yield maintainAlarm(alarms, "handshake", handshakeCheck(servers, clock, signal), signal);
   const onExpiry = (atMs: number | undefined) => monitor.certificateExpiresAtMs = atMs;
   yield maintainAlarm(alarms, "certificate", certificateCheck(servers, clock, onExpiry, signal), signal)
     .finally(() => onExpiry(undefined));

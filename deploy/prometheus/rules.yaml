@@ -108,6 +108,26 @@ groups:
           command: "fleetctl status"
           runbook: docs/troubleshooting/status.md#servercertificateexpires
 
+      - alert: HarmonyFleetServerCertificateRejected
+        expr: max by (job) (harmony_fleet_nats_certificate_rejected) == 1
+        for: 2m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "New connections reject a NATS server's certificate, so devices cannot reconnect"
+          command: "fleetctl nats check"
+          runbook: docs/troubleshooting/status.md#servercertificaterejected
+
+      - alert: HarmonyFleetBackupOld
+        expr: max by (job) (harmony_fleet_backup_old) == 1
+        for: 15m
+        keep_firing_for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The daily backup has not succeeded for three days"
+          command: "journalctl -u fleet-backup"
+          runbook: docs/troubleshooting/status.md#backupold
+
       - alert: HarmonyFleetReplicaBehind
         expr: max by (job) (harmony_fleet_nats_lagging_servers{state="behind"}) > 0
         for: 5m

@@ -72,6 +72,8 @@ const SHAPES = {
    */
   callout: object({ lastSeenAt: optional(instant) }),
   certificate: object({ server: shortText, expiresAt: instant }),
+  /** A new connection from the operator rejects this server's certificate. */
+  handshake: object({ server: shortText, problem: shortText }),
   /**
    * A scheduled backup is overdue. `since` is the time of the last scheduled backup. If there was none, it is when the
    * backup timer was set up.

@@ -26,6 +26,7 @@ export const NOTHING_STARTS = "Devices keep running, but nothing new starts and 
 export function withControlPlane(others: readonly Finding[], plane: ControlPlane, nowMs: number): Finding[] {
   const servers = [
     ...certificateFindings(plane, nowMs),
+    ...rejectedCertificateFindings(plane),
     ...replicaFindings(plane),
     ...unavailableBucketFindings(plane),
     ...oldBackupFindings(plane, nowMs),
@@ -213,6 +214,23 @@ function* certificateFindings({ certificate }: ControlPlane, nowMs: number): Ite
     ],
     since: instantOf(atMs - (urgent ? CREDENTIALS_EXPIRY_URGENT_MS : CREDENTIALS_EXPIRY_WARNING_MS)),
     next: "From then on no device, operator or fleetctl can connect",
+    command: shell`fleetctl nats check`,
+  };
+}
+
+function* rejectedCertificateFindings({ handshake }: ControlPlane): Iterable<Finding> {
+  if (handshake === undefined) return;
+  yield {
+    code: "ServerCertificateRejected",
+    urgent: true,
+    subject: "nats",
+    what: "New connections reject the NATS server's certificate",
+    why: [
+      `The operator cannot verify ${handshake.server}: ${handshake.problem}`,
+      "Install a valid certificate with the same CA and names as before, and reload the server",
+    ],
+    since: undefined,
+    next: "Open connections keep working, but a device or operator that loses its connection cannot return",
     command: shell`fleetctl nats check`,
   };
 }

@@ -22,6 +22,7 @@ export const FINDING_CODES = [
   "RestoreHold",
   "ServerDiskFull",
   "ServerCertificateExpires",
+  "ServerCertificateRejected",
   "ReplicaBehind",
   "ReplicaOffline",
   "OperatorStandingBy",

@@ -244,6 +244,8 @@ export interface ServerFacts {
   isReplicatedInMemory(bucket: BucketName): Promise<boolean>;
   /** When each server's certificate chain expires, in ms since the epoch, by URL. Omits servers that show none. */
   certificates(signal: AbortSignal): Promise<ReadonlyMap<string, number>>;
+  /** Why a new connection rejects each server's certificate, by URL. Omits accepted and unreachable servers. */
+  rejectedCertificates(signal: AbortSignal): Promise<ReadonlyMap<string, string>>;
 }
 
 /** The administrative operations of a bus, such as creating buckets. Only the operator may use them. */

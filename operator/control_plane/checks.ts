@@ -9,6 +9,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { bounded } from "../../contracts/core/formats.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
+import { readBackupRecord, readBackupStamp } from "../../fleet/access/backup_record.ts";
 import { isLost } from "../../fleet/access/control_plane.ts";
 import { ALARM_NAMES_MAX, type AlarmOf, type Missing } from "../../fleet/ports/alarms.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../fleet/devices/advice.ts";
@@ -158,6 +159,29 @@ export function certificateCheck(
 }
 
 /**
+ * Checks that a new connection accepts each NATS server's certificate. The operator's own connection cannot show that,
+ * because it stays open when a server reloads its certificate.
+ */
+export function handshakeCheck(
+  servers: Pick<ServerFacts, "rejectedCertificates">,
+  clock: Clock,
+  signal: AbortSignal,
+): Check<"handshake"> {
+  let dueMs = -Infinity;
+  return async () => {
+    if (clock.monotonicMs() < dueMs) return undefined;
+    const [first] = [...await servers.rejectedCertificates(signal)].sort();
+    if (first === undefined) {
+      // Only a good result pauses the check, so that the alarm ends soon after a repair.
+      dueMs = clock.monotonicMs() + CERTIFICATE_INTERVAL_MS;
+      return undefined;
+    }
+    const [server, problem] = first;
+    return { server: bounded(server, SHORT_TEXT_MAX_CHARS), problem: bounded(problem, SHORT_TEXT_MAX_CHARS) };
+  };
+}
+
+/**
  * Checks that the auth callout (fleet-callout) still sends heartbeats. The local clock measures how long no new one has
  * arrived. The heartbeat's own timestamp would cause false alarms, because it looks old after a restore, a NATS outage
  * or a jump of the server's clock.
@@ -180,12 +204,16 @@ export function calloutCheck(bus: Pick<Bus, "bucket">, clock: Clock, isExpected:
   };
 }
 
-/** Checks the age of the file that each backup touches. The file exists only where the backup timer is set up. */
-export function backupCheck(stampFile: string, clock: Clock): Check<"backup"> {
+/**
+ * Checks the age of the backup timer's last success. An operator on the timer's machine reads the file that each backup
+ * touches. Any other operator reads the record in NATS. Neither exists while the timer is off.
+ */
+export function backupCheck(bus: Pick<Bus, "bucket">, stampFile: string | undefined, clock: Clock): Check<"backup"> {
   return async () => {
-    const touched = await Deno.stat(stampFile).then(({ mtime }) => mtime, () => null);
-    if (touched === null || clock.nowMs() - touched.getTime() <= BACKUP_OLD_AFTER_MS) return undefined;
-    return { since: touched.toISOString() };
+    const touched = stampFile === undefined ? null : await readBackupStamp(stampFile);
+    const last = touched ?? await readBackupRecord(bus);
+    if (last === null || clock.nowMs() - last.getTime() <= BACKUP_OLD_AFTER_MS) return undefined;
+    return { since: last.toISOString() };
   };
 }
 

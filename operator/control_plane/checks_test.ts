@@ -148,7 +148,8 @@ Deno.test("the callout is down after three missed heartbeats, not counting an ou
 Deno.test("a backup is old after three days, and only where the timer is set up", async () => {
   await using folder = await tempFolder();
   const [stamp, clock, taken] = [`${folder.dir}/last-backup`, new FakeClock(), new Date("2026-01-01T00:00:00Z")];
-  const check = backupCheck(stamp, clock);
+  const { bus } = await MemoryFleet.open();
+  const check = backupCheck(bus, stamp, clock);
   assertEquals(await check(), undefined);
   await Deno.writeTextFile(stamp, "");
   await Deno.utime(stamp, taken, taken);

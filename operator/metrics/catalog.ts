@@ -100,6 +100,8 @@ export const OPERATOR_GAUGES = {
   callout_down: metric("Whether the heartbeats of all auth callouts have stopped."),
   nats_disk_full: metric("Whether the NATS server fails to write to its disk."),
   nats_certificate_expire_timestamp_seconds: metric("The earliest expiry in the NATS servers' certificate chains."),
+  nats_certificate_rejected: metric("Whether new connections reject a NATS server's certificate."),
+  backup_old: metric("Whether the last daily backup is over three days old."),
   nats_lagging_servers: metric("Servers whose copy of a bucket is offline or stays behind.", "state"),
 };
 

@@ -85,6 +85,8 @@ export class Monitor implements Monitored {
       gauge("callout_down", !!callout?.lastSeenAt),
       gauge("nats_disk_full", disk !== undefined),
       gauge("nats_certificate_expire_timestamp_seconds", atMs && atMs / 1_000),
+      gauge("nats_certificate_rejected", this.alarms.handshake !== undefined),
+      gauge("backup_old", this.alarms.backup !== undefined),
       gauge("nats_lagging_servers", [
         [["offline"], servers(true)],
         [["behind"], servers(false)],

@@ -5,8 +5,11 @@
  */
 import type { BucketName } from "../../../contracts/buckets.ts";
 import { API_PREFIX, streamName } from "../../../contracts/subjects.ts";
+import { BusConnectError } from "../bus_error.ts";
+import { dialServer } from "../connection/attempt.ts";
 import type { BusCore } from "../messaging/bus_core.ts";
 import type { Replica, ServerFacts } from "../port.ts";
+import { closeQuietly } from "../transport/dial.ts";
 import { certificateExpiryMs } from "./server_certificate.ts";
 import { readStreamFacts } from "./stream_archive.ts";
 
@@ -20,6 +23,9 @@ const SILENT_AFTER_NS = 10e9;
  * silent for longer and is not marked, its server is running and still answers devices.
  */
 const MARKED_WITHIN_NS = 300e9;
+
+/** How the runtime reports a certificate that it rejects, as opposed to a handshake that breaks off. */
+const REJECTED_REGEXP = /invalid peer certificate: (.+)/;
 
 /** The server's answer to `STREAM.INFO`. The server omits fields that are false or 0. */
 export interface StreamInfo {
@@ -88,7 +94,7 @@ export class NatsServerFacts implements ServerFacts {
   async certificates(signal: AbortSignal): Promise<Map<string, number>> {
     const { isWebSocket, options: { bounds, servers }, serverInfo: info } = this.#core;
     const found = new Map<string, number>();
-    if (!isWebSocket && !info?.tls_required && !info?.tls_available) return found;
+    if (!this.#usesTls) return found;
     // Also check the servers that a cluster announces, because devices fail over to those too.
     const announced = (isWebSocket ? [] : info?.connect_urls ?? []).map((address) => `tls://${address}`);
     await Promise.all([...new Set([...servers, ...announced])].map(async (server) => {
@@ -97,5 +103,29 @@ export class NatsServerFacts implements ServerFacts {
       if (atMs !== undefined) found.set(server, atMs);
     }));
     return found;
+  }
+
+  async rejectedCertificates(signal: AbortSignal): Promise<Map<string, string>> {
+    const { authorities, bounds, caFile, servers, tlsRequired } = this.#core.options;
+    const rejected = new Map<string, string>();
+    if (!this.#usesTls) return rejected;
+    await Promise.all(servers.map(async (url) => {
+      const until = AbortSignal.any([signal, AbortSignal.timeout(bounds.connectTimeoutMs)]);
+      const context = { authorities, caFile, tlsRequired, signal: until, onStep: () => {} };
+      try {
+        const { conn } = await dialServer({ url }, context);
+        closeQuietly(conn);
+      } catch (error) {
+        if (!(error instanceof BusConnectError)) return;
+        const problem = REJECTED_REGEXP.exec(error.message)?.[1];
+        if (problem !== undefined) rejected.set(url, problem);
+      }
+    }));
+    return rejected;
+  }
+
+  get #usesTls(): boolean {
+    const { isWebSocket, serverInfo } = this.#core;
+    return Boolean(isWebSocket || serverInfo?.tls_required || serverInfo?.tls_available);
   }
 }

@@ -74,7 +74,8 @@ export async function attemptConnection(server: PoolServer, attempt: AttemptOpti
   }
 }
 
-function dialServer({ announcedBy, url }: PoolServer, context: DialContext): Promise<Dialed> {
+/** Opens a connection to one server, without logging in. */
+export function dialServer({ announcedBy, url }: PoolServer, context: DialContext): Promise<Dialed> {
   if (isWebSocketUrl(url)) return dialWebSocket(url, context);
   if (announcedBy === undefined) return dial(dialTargetOf(url), context);
   return dialAnnounced(dialTargetOf(url), hostOf(announcedBy), context);

@@ -10,7 +10,7 @@ import { explainError } from "../../../fleetctl/errors.ts";
 import { setRestoreHold } from "../../../lib/bus/admin/restore_hold.ts";
 import { certificateExpiryMs } from "../../../lib/bus/admin/server_certificate.ts";
 import { loadConfig, type OperatorConfig } from "../../../operator/config.ts";
-import { diskCheck } from "../../../operator/control_plane/checks.ts";
+import { diskCheck, handshakeCheck } from "../../../operator/control_plane/checks.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { asAdmin, fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
@@ -19,6 +19,7 @@ import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { startOperator } from "../../../testing/operator/start_operator.ts";
 import { testReadOnly } from "../../../testing/read_only_mount.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { eventually, eventuallyByCommand } from "../../../testing/servers/nats/nats_cluster.ts";
@@ -138,6 +139,30 @@ Deno.test("status reports a server's certificate that ends tomorrow", async () =
   const login = `--server ${tls.url} --ca-file ${tls.caFile}`;
   await reports(login, "ServerCertificateExpires");
   await fails(`${login} status`, 11, notAfter.toISOString());
+});
+
+Deno.test("a reloaded certificate that new connections reject raises an alarm, but a dead server does not", async () => {
+  await using tls = await startTlsNatsServer();
+  await using stack = new AsyncDisposableStack();
+  const bus = stack.adopt(await openTestBus(tls, { tls: { caFile: tls.caFile } }), (bus) => bus.close());
+  const clock = new FakeClock();
+  const check = handshakeCheck(bus.servers, clock, new AbortController().signal);
+  const next = () => clock.advance(60_000).then(check);
+  const stranger = await createTestAuthority("stranger");
+  for (
+    const [certificate, problem] of [
+      [await stranger.issue(), "UnknownIssuer"],
+      [await tls.authority.issueExpired(), "certificate expired"],
+      [await tls.authority.issue(), undefined],
+    ] as const
+  ) {
+    await tls.show(certificate);
+    await tls.server.reload(tls.config);
+    assertEquals(await next(), problem && { server: tls.url, problem });
+    assert(bus.connected);
+  }
+  await tls.server.kill9();
+  assertEquals(await next(), undefined);
 });
 
 Deno.test("an expired certificate's expiry can be read, and a server without TLS has none", async () => {

@@ -84,6 +84,8 @@ for (
     ["CalloutDown", 2, "callout", { lastSeenAt: inDays(0) }],
     ["ServerCertificateExpires", 2, "certificate", { server: "tls://n1", expiresAt: inDays(1.5) }],
     ["ServerCertificateExpiresSoon", 60, "certificate", { server: "tls://n1", expiresAt: inDays(10) }],
+    ["ServerCertificateRejected", 2, "handshake", { server: "tls://n1", problem: "UnknownIssuer" }],
+    ["BackupOld", 15, "backup", { since: inDays(-4) }],
     ["ReplicaBehind", 5, "replicas", { servers: [{ ...REPLICA, isOffline: false }] }],
     ["ReplicaOffline", 15, "replicas", { servers: [{ ...REPLICA, isOffline: true }] }],
   ] satisfies [string, number, AlarmTopic, AlarmOf[AlarmTopic]][]
