@@ -141,6 +141,10 @@ task list --no-headers --output wide --selector a=b --show-labels --watch
 device list --agent-version 1.4.0 --containers --group edge --image app --search till --unpatched-for 30d
 logs device-1 web/app --until 1h
 restart device-1 web/app --recreate
+device list --package openssl
+get devices --package openssl
+nats backup backups --dir control-plane --keep 7
+nats heartbeats disk
 `.trim().split("\n");
 
 Deno.test("every command and option of the earlier fleetctl is accepted", async () => {

@@ -19,7 +19,16 @@ export const FOURTH_RELEASE = "e81a09f43153b90888276cc91ed54d6284258a8f";
 /** The last whose reports say only in their error text that a device has rolled back. */
 export const FIFTH_RELEASE = "28fc447c462006194e3aba424657c26a87469035";
 
-export const LATER_RELEASES: readonly string[] = [SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE, FIFTH_RELEASE];
+/** Version 0.2.0, the first with package lists and with backups that hold the keys. */
+export const SIXTH_RELEASE = "6ffc9c83f9c042de7cdbf65e4340b7b5df2177f0";
+
+export const LATER_RELEASES: readonly string[] = [
+  SECOND_RELEASE,
+  THIRD_RELEASE,
+  FOURTH_RELEASE,
+  FIFTH_RELEASE,
+  SIXTH_RELEASE,
+];
 
 /**
  * The releases that differ most from today's. A test that takes many seconds runs only with these, and

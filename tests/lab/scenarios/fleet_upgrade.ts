@@ -12,7 +12,7 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { FIFTH_RELEASE, SECOND_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
+import { SECOND_RELEASE, SIXTH_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
@@ -36,7 +36,7 @@ const EARLIER_FLEETS: readonly EarlierFleet[] = [
   { name: "password", login: "password", commit: SECOND_RELEASE },
   { name: "zitadel", login: "zitadel", commit: SECOND_RELEASE },
   { name: "token", login: "token", commit: THIRD_RELEASE },
-  { name: "latest", login: "token", commit: FIFTH_RELEASE },
+  { name: "latest", login: "token", commit: SIXTH_RELEASE },
 ];
 
 const HOST = "nats.example.com";
