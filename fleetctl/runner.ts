@@ -16,6 +16,7 @@ import { qualifiedName } from "../fleet/kinds/registry.ts";
 import { STAGED } from "../fleet/kinds/staged.ts";
 import type { OnMalformed, StagedKind } from "../fleet/ports/resource_store.ts";
 import { recordingStore } from "../fleet/history/changes.ts";
+import { DeviceRecorder } from "../fleet/history/device_recorder.ts";
 import { onAbort } from "../lib/async.ts";
 import type { BusCore } from "../lib/bus/messaging/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/transport/clear_login.ts";
@@ -35,6 +36,8 @@ import { note, type Terminal, withProgress } from "./render/terminal.ts";
 
 /** How long an interrupt waits for the writes that are under way, in ms. A second Ctrl-C exits at once. */
 const WRITES_GRACE_MS = 3_000;
+/** How long an interrupt then waits for the history to record those writes, in ms. */
+const HISTORY_GRACE_MS = 1_000;
 
 /** Everything outside the process that `fleetctl` touches. */
 export interface FleetctlWorld {
@@ -85,6 +88,7 @@ export function requireActiveStore({ activeStore = {}, isStoreUnused }: FleetAcc
 export class CommandRunner {
   readonly world: FleetctlWorld;
   readonly #flags: () => ConnectionFlags;
+  readonly #recorders: DeviceRecorder[] = [];
   #isInterruptDeferred = false;
   exitCode: ExitCode = EXIT.ok;
   /** The current command and its manifest files, as they will be recorded in the fleet's change history. */
@@ -125,6 +129,7 @@ export class CommandRunner {
         if (bus.loginInClear) await note(this.world.terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
         await command(bus.core, this.settings);
       } finally {
+        await this.#flushHistory();
         await bus.close();
       }
     });
@@ -134,7 +139,8 @@ export class CommandRunner {
   async fleetOn(core: BusCore): Promise<FleetAccess & Disposable> {
     if (this.settings === undefined) throw new Error("The fleet needs the settings of a connection");
     const fleet = await fleetOnBus(new NatsBus(core), this.settings);
-    return { ...fleet, [Symbol.dispose]: () => fleet.store.close?.() };
+    const store = this.#recordDevices(fleet, this.author(this.settings));
+    return { ...fleet, store, [Symbol.dispose]: () => fleet.store.close?.() };
   }
 
   /** Runs `work`. On an interrupt, abandons the work and throws the signal's reason. */
@@ -164,6 +170,23 @@ export class CommandRunner {
     });
   }
 
+  /** Wraps the fleet's store so that the history names the author of each change to a device. */
+  #recordDevices(fleet: FleetAccess, author: ChangeAuthor): FleetAccess["store"] {
+    const warn = (problem: string) =>
+      note(this.world.terminal, `warning: the devices' history will not show this change: ${problem}`);
+    const recorder = new DeviceRecorder(fleet, author, warn);
+    this.#recorders.push(recorder);
+    return recorder.store;
+  }
+
+  /** Records the last batch of changed devices. After an interrupt, it waits only briefly for the server. */
+  async #flushHistory(): Promise<void> {
+    const flushed = Promise.all(this.#recorders.splice(0).map((recorder) => recorder.finish()));
+    const ended = new AbortController();
+    const grace = this.world.signal.aborted ? [systemClock.sleep(HISTORY_GRACE_MS, ended.signal)] : [];
+    await Promise.race([flushed, ...grace]).finally(() => ended.abort());
+  }
+
   async #withFleet(command: (context: CommandContext) => Promise<ExitCode>): Promise<void> {
     const { terminal, signal } = this.world;
     const settings = this.settings = await this.runInterruptibly(() => this.world.resolveConnection(this.#flags()));
@@ -189,7 +212,7 @@ export class CommandRunner {
         return { [Symbol.dispose]: () => void (this.#isInterruptDeferred = wasDeferred) };
       };
       const author = this.author(settings);
-      const store = recordingStore(fleet, author, warn);
+      const store = recordingStore({ ...fleet, store: this.#recordDevices(fleet, author) }, author, warn);
       this.exitCode = await command({
         fleet: { ...fleet, store },
         author,
@@ -199,6 +222,7 @@ export class CommandRunner {
         terminal,
       });
     } finally {
+      await this.#flushHistory();
       for (const [name, problem] of [...malformed].slice(0, FLEETCTL_PROBLEMS_MAX)) {
         await note(terminal, `warning: skipping unreadable ${name}: ${problem}`);
       }

@@ -19,6 +19,7 @@ import { KINDS } from "../../fleet/kinds/registry.ts";
 import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
+import { withLabelAuthors } from "../../fleet/history/label_authors.ts";
 import { rolloutsSection } from "../../fleet/rollout/rollout_history.ts";
 import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
@@ -268,7 +269,10 @@ async function upgradePhases(visit: Visit, { metadata: { name }, status }: Devic
 async function rolloutHistory(visit: Visit, kind: StagedKind, name: string, exists: boolean): Promise<MarkupContent> {
   const [rollouts, changes] = await Promise.all([
     visit.rollouts(name, kind),
-    visit.readHistory(`changes ${kind} ${name}`, (fleet) => STAGED[kind].changes(fleet, name)),
+    visit.readHistory(
+      `changes ${kind} ${name}`,
+      (fleet) => STAGED[kind].changes(fleet, name).then((changes) => withLabelAuthors(changes, fleet)),
+    ),
   ]);
   if (rollouts === undefined || changes === undefined) return READING;
   if (rollouts.length + changes.length === 0) return undefined;

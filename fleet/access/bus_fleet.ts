@@ -33,12 +33,14 @@ import { activateStore, openStore, readActiveStore } from "./open_store.ts";
 import { DEPLOYMENT_ROLLOUT_PREFIX, VALUES_ROLLOUT_PREFIX } from "../../contracts/deployments/deployment_rollout.ts";
 import { rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { storedChange } from "../history/changes.ts";
+import { storeDeviceChanges } from "../history/device_events.ts";
 import { storeWorkload } from "../history/workloads.ts";
 import {
   readBucketUsage,
   readDeploymentChanges,
   readDeploymentRollouts,
   readDeployments,
+  readDeviceHistory,
   readDeviceReports,
   readGoodWorkloads,
   readHeartbeatTimes,
@@ -171,6 +173,9 @@ export function busFleet(
       await history.put(key, new TextEncoder().encode(JSON.stringify(record)));
       for (const workload of workloads) await storeWorkload(history, workload);
     },
+    recordDeviceChanges: async (stamp, changes) =>
+      await storeDeviceChanges(await bus.bucket(BUCKETS.taskHistory), stamp, changes),
+    deviceHistory: (deviceId) => orUnavailable(readDeviceHistory(bus, deviceId), { found: [], unreadable: [] }),
     restarts: (scope) => orUnavailable(readRestarts(bus, scope), { found: [], unreadable: [] }),
     ticks: (name) =>
       orUnavailable(readHistory(bus, historyFilter("tick", name), tickRecord), { found: [], unreadable: [] }),

@@ -43,6 +43,8 @@ import {
   SYSTEM_STATUS_MAX_BYTES,
 } from "../../contracts/core/limits.ts";
 import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
+import { deviceRecord, deviceRecordFilter } from "../../contracts/history/device_history.ts";
+import { entriesOf } from "../history/device_events.ts";
 import { restartFilter, restartRecord, type RestartScope } from "../../contracts/history/restart.ts";
 import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/history/stable_versions.ts";
 import { isReboot, taskAttempt } from "../../contracts/updater/reboot.ts";
@@ -286,6 +288,11 @@ export async function readDeploymentChanges(bus: Bus, name: string) {
   const values = await readHistory(bus, historyFilter("deployment-values", name), deploymentChangeRecord);
   const found = await changesWithWorkloads(await bus.bucket(BUCKETS.taskHistory), [...specs.found, ...values.found]);
   return { found, unreadable: [...specs.unreadable, ...values.unreadable] };
+}
+
+export async function readDeviceHistory(bus: Bus, deviceId: string) {
+  const { found, unreadable } = await readHistory(bus, deviceRecordFilter(deviceId), deviceRecord);
+  return { found: entriesOf(deviceId, found), unreadable };
 }
 
 export async function readRestarts(bus: Bus, scope: RestartScope) {

@@ -13,6 +13,7 @@ import { conditionOf } from "../resources/conditions.ts";
 import { type Cell, type Column, type Field, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
 import type { FleetAccess, Reported } from "../ports/fleet_access.ts";
+import { deviceHistorySection } from "../history/device_events.ts";
 import { restartsSection } from "../history/restarts.ts";
 import {
   ageColumn,
@@ -206,15 +207,15 @@ function clearLoginWarnings(devices: readonly Device[]): string[] {
 
 async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Promise<Description> {
   const { name } = stored.metadata;
-  const [heard, heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades, restarts] = await Promise.all([
+  const [heard, heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades] = await Promise.all([
     fleet.heartbeatTimes([name]),
     fleet.heartbeat(name),
     fleet.upgradeStatus(name),
     fleet.upgradeIntent(name),
     fleet.deployments({ deviceId: name }),
     fleet.systemUpgrades(name),
-    fleet.restarts({ deviceId: name }),
   ]);
+  const [restarts, history] = await Promise.all([fleet.restarts({ deviceId: name }), fleet.deviceHistory(name)]);
   const device = withCurrentLiveness(stored, heard.found.get(name), nowMs);
   const reports = { heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades };
   const recentChanges = device.status && isSilent(device.status)
@@ -222,13 +223,14 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
     : [];
   const details = { device, recentChanges, ...reports, ...await readRollouts(stored, fleet), nowMs };
   return {
-    data: { device: stored, ...reportsData(details), restarts: restarts.found },
+    data: { device: stored, ...reportsData(details), restarts: restarts.found, history: history.found },
     blocks: [
       { fields: [...identityFields(details), ...heartbeatFields(details), ...releaseFields(details)] },
       section("Containers", tableBlock(containersOf(rowOf(details), nowMs), CONTAINER_COLUMNS)),
       healthSection(details),
       machineSection(device),
       ...deviceSections(details),
+      deviceHistorySection(history.found, nowMs),
       restartsSection(restarts.found, nowMs),
       absencesSection(device),
       conditionsSection(device.status?.conditions, nowMs),

@@ -61,7 +61,7 @@ export function storedChange(kind: StagedKind, whole: ChangeRecord<Spec>): Store
   };
 }
 
-function fitsHistory(record: unknown): boolean {
+export function fitsHistory(record: unknown): boolean {
   return new TextEncoder().encode(JSON.stringify(record)).length <= TASK_HISTORY_MAX_BYTES;
 }
 
@@ -102,7 +102,7 @@ export function recordingStore(
   onUnrecorded: (kind: StagedKind, name: string, problem: string) => Promise<void>,
 ): ResourceStore {
   const { store } = fleet;
-  async function recordWrite<W extends StoreWrite<ResourceKind> | StoreDelete>(
+  async function recordWrite<W extends Written>(
     kind: ResourceKind,
     name: string,
     write: () => Promise<W>,
@@ -125,6 +125,17 @@ export function recordingStore(
     }
     return written;
   }
+  return aroundWrites(store, recordWrite);
+}
+
+/** The outcome of a write or a deletion. */
+export type Written = StoreWrite<ResourceKind> | StoreDelete;
+
+/** Wraps a store so that `recordWrite` runs each of its writes, except those of a status. */
+export function aroundWrites(
+  store: ResourceStore,
+  recordWrite: <W extends Written>(kind: ResourceKind, name: string, write: () => Promise<W>) => Promise<W>,
+): ResourceStore {
   return {
     namespace: store.namespace,
     get: (...args) => store.get(...args),

@@ -7,8 +7,8 @@ import type { RestartRecord, RestartTarget } from "../../contracts/history/resta
 import { type Block, section, tableBlock, toned } from "../display/blocks.ts";
 import { instantWithAge, withDetail } from "../display/format.ts";
 
-/** The maximum number of restarts that `fleetctl describe` lists. Its JSON output has all recorded restarts. */
-const RESTARTS_LISTED_MAX = 10;
+/** The maximum number of restarts, or of other entries, that `fleetctl describe` lists. Its JSON output has them all. */
+export const LISTED_MAX = 10;
 
 const OUTCOME_TONES = { Restarted: "good", Refused: "faint", Unanswered: "busy", Failed: "bad" } as const;
 
@@ -17,8 +17,8 @@ export function restartTargetText({ container, deployment }: RestartTarget): str
   return container === undefined ? deployment : `${deployment}/${container}`;
 }
 
-/** Names who asked for a restart. The name is missing if `fleetctl` ran without `USER`, as in many containers. */
-function authorText({ login, name }: RestartRecord["author"]): string | undefined {
+/** Names an author. The name is missing if `fleetctl` ran without `USER`, as in many containers. */
+export function authorText({ login, name }: RestartRecord["author"]): string | undefined {
   const loginText = login && `login ${login}`;
   return name === undefined ? loginText : withDetail(name, loginText);
 }
@@ -29,7 +29,7 @@ function authorText({ login, name }: RestartRecord["author"]): string | undefine
  * @param records Newest first
  */
 export function restartsSection(records: readonly RestartRecord[], nowMs: number): Block {
-  const table = tableBlock(records.slice(0, RESTARTS_LISTED_MAX), [
+  const table = tableBlock(records.slice(0, LISTED_MAX), [
     { title: "AT", cell: ({ at }) => instantWithAge(at, nowMs) },
     { title: "DEVICE", cell: ({ deviceId }) => deviceId },
     {
@@ -43,8 +43,11 @@ export function restartsSection(records: readonly RestartRecord[], nowMs: number
       cell: ({ message, outcome }) => toned(withDetail(outcome, message), OUTCOME_TONES[outcome]),
     },
   ]);
-  const hidden = records.length - RESTARTS_LISTED_MAX;
-  return section("Requested restarts", table, {
-    lines: hidden > 0 ? [`and ${hidden} more; -o json lists them all`] : [],
-  });
+  return section("Requested restarts", table, unlistedBlock(records));
+}
+
+/** Says how many records are beyond {@link LISTED_MAX}, if there are any. */
+export function unlistedBlock(records: readonly unknown[]): Block {
+  const hidden = records.length - LISTED_MAX;
+  return { lines: hidden > 0 ? [`and ${hidden} more; -o json lists them all`] : [] };
 }

@@ -21,6 +21,7 @@ import type {
   RolloutHistoryRecord,
   TickRecord,
 } from "../../contracts/history/history_records.ts";
+import type { DeviceEvent, DeviceRecord } from "../../contracts/history/device_history.ts";
 import type { OperatorInfo } from "../../contracts/resources/operator_info.ts";
 import type { RestartRecord, RestartScope } from "../../contracts/history/restart.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
@@ -132,6 +133,16 @@ export interface History<T> extends Listing<readonly T[]> {
 }
 
 export type TaskHistory = History<TaskHistoryRecord>;
+
+/** What one write or request has done to a device. */
+export interface DeviceChange {
+  readonly deviceId: string;
+  readonly events: DeviceEvent[];
+}
+
+/** Who did something to devices, and when. */
+export type DeviceHistoryStamp = Pick<DeviceRecord, "at" | "author">;
+export type DeviceHistoryEntry = DeviceHistoryStamp & DeviceEvent;
 
 /** What a device last published about itself. */
 export interface DeviceReport {
@@ -271,6 +282,10 @@ export interface FleetAccess {
    * read methods of this interface, it throws on failure.
    */
   recordChange(kind: StagedKind, record: ChangeRecord<StagedResource["spec"]>): Promise<void>;
+  /** Records changes of devices in the history. It throws on failure. */
+  recordDeviceChanges(stamp: DeviceHistoryStamp, changes: readonly DeviceChange[]): Promise<void>;
+  /** What people have done to a device, newest first, apart from {@link restarts}. */
+  deviceHistory(deviceId: string): Promise<History<DeviceHistoryEntry>>;
   /** The restarts that people have asked for, newest first. */
   restarts(scope: RestartScope): Promise<History<RestartRecord>>;
   /**

@@ -11,6 +11,7 @@ import type { History } from "../../fleet/ports/fleet_access.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind } from "../../fleet/ports/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
+import { withLabelAuthors } from "../../fleet/history/label_authors.ts";
 import { contentText, isSameVersion } from "../../fleet/history/content.ts";
 import { restartsSection } from "../../fleet/history/restarts.ts";
 import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
@@ -63,7 +64,7 @@ async function rolloutHistoryCommand(
 ): Promise<ExitCode> {
   const { fleet, terminal } = context;
   const [changes, rollouts] = await Promise.all([
-    STAGED[kind].changes(fleet, name),
+    STAGED[kind].changes(fleet, name).then((changes) => withLabelAuthors(changes, fleet)),
     STAGED[kind].rollouts(fleet, name),
   ]);
   const restarts = kind === "FleetDeployment" ? await fleet.restarts({ deployment: name }) : undefined;

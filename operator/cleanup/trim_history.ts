@@ -22,8 +22,16 @@ export const HISTORY_TRIMMED_PERCENT = 60;
  * find the time of the last restore. The keys take up very little space.
  */
 const NEVER_DROPPED = /^(operator|restore)\./;
-/** Matches the history keys that belong to tasks: runs (no dot in the key) and schedule firings (`tick.…`). */
-const OF_TASKS = /^([^.]+$|tick\.)/;
+/**
+ * The kinds of records that compete for space, by their keys. Each kind may keep its `share` of the space that the
+ * kinds before it have left, plus whatever the records after it do not need. Rollouts and edits get the rest.
+ */
+const SHARES = [
+  { keys: /^device\.\d+\.labels\./, share: 0.1 },
+  { keys: /^(device|restart)\./, share: 0.2 },
+  // The records of tasks are those of runs (no dot in the key) and of schedule firings.
+  { keys: /^([^.]+$|tick\.)/, share: 0.5 },
+];
 
 /**
  * Drops the oldest records if the history bucket is nearly full.
@@ -44,17 +52,17 @@ export async function trimHistory(context: Pick<OperatorContext, "bucket" | "spa
   return await purgeEntries(space, BUCKETS.taskHistory, excess([...entries.values()], budgetBytes));
 }
 
-/**
- * Selects the oldest entries that exceed the budget. Tasks and rollouts each get half of the budget, plus whatever the
- * other kind leaves unused.
- */
-function excess(oldestFirst: readonly ListedEntry[], budgetBytes: number): ListedEntry[] {
-  const { rollouts = [], tasks = [] } = Object.groupBy(
-    oldestFirst,
-    ({ key }) => OF_TASKS.test(key) ? "tasks" : "rollouts",
-  );
-  const shareBeside = (others: readonly ListedEntry[]) => Math.max(budgetBytes / 2, budgetBytes - sizeOf(others));
-  return [...oldestBeyond(rollouts, shareBeside(tasks)), ...oldestBeyond(tasks, shareBeside(rollouts))];
+/** Selects the oldest entries of each kind that exceed its part of the budget. */
+function excess(
+  oldestFirst: readonly ListedEntry[],
+  budgetBytes: number,
+  [kind, ...laterKinds] = SHARES,
+): ListedEntry[] {
+  if (kind === undefined) return oldestBeyond(oldestFirst, budgetBytes);
+  const { others = [], own = [] } = Object.groupBy(oldestFirst, ({ key }) => kind.keys.test(key) ? "own" : "others");
+  const allowedBytes = Math.max(budgetBytes * kind.share, budgetBytes - sizeOf(others));
+  const leftBytes = budgetBytes - Math.min(allowedBytes, sizeOf(own));
+  return [...oldestBeyond(own, allowedBytes), ...excess(others, leftBytes, laterKinds)];
 }
 
 function oldestBeyond(oldestFirst: readonly ListedEntry[], budgetBytes: number): ListedEntry[] {

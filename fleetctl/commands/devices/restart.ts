@@ -90,7 +90,8 @@ async function restart({ author, deviceId, target, timeoutMs }: Restart, core: B
     requests.send({
       subject: restartSubject(deviceId),
       body: { schema: RESTART_SCHEMA, ...target, expiresAt },
-      id,
+      // Viewers can read the record, so its id must not give away the reply subject.
+      id: crypto.randomUUID(),
       timeoutMs: RESTART_WAIT_MS + timeoutMs,
       ifSilent: `it will not begin now, but may have done so: ${shell`fleetctl describe device ${deviceId}`}`,
     }));

@@ -111,6 +111,7 @@ Deno.test("describe device -o json includes the reported documents", async () =>
     "systemUpgrades",
     "deployments",
     "restarts",
+    "history",
     "advice",
   ]);
   assertEquals([data.heartbeat.state, data.heartbeat.ageMs, data.heartbeat.value.sequence], ["present", 12_000, 431]);
