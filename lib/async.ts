@@ -103,8 +103,12 @@ export class EventLoopSlice {
   readonly #sliceMs: number;
   #startMs = performance.now();
 
-  constructor(sliceMs: number) {
-    this.#sliceMs = sliceMs;
+  /**
+   * @param clock The program's clock. On a simulated clock no slice ends, because that clock would run ahead during
+   * each yield, by an amount that depends on the machine's speed
+   */
+  constructor(sliceMs: number, clock: Clock & { readonly isSimulated?: boolean }) {
+    this.#sliceMs = clock.isSimulated ? Infinity : sliceMs;
   }
 
   get isOver(): boolean {

@@ -1,6 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FakeClock, settle } from "../testing/fakes/fake_clock.ts";
 import { aborted, Backoff, EventLoopSlice, forEachConcurrently, onAbort, WakeUp } from "./async.ts";
+import { systemClock } from "./deadline.ts";
 
 /** Whether a pause is over, once everything has run that can. */
 async function isOver(pause: Promise<void>): Promise<boolean> {
@@ -66,7 +67,7 @@ Deno.test("a backoff doubles up to its ceiling, starts over after a reset, and e
 Deno.test("work that renews its slice lets timers fire", async () => {
   let fired = false;
   setTimeout(() => fired = true, 0);
-  const slice = new EventLoopSlice(5);
+  const slice = new EventLoopSlice(5, systemClock);
   for (let renewals = 0; renewals < 100 && !fired; renewals++) {
     while (!slice.isOver) await Promise.resolve();
     await slice.renew();
@@ -75,11 +76,15 @@ Deno.test("work that renews its slice lets timers fire", async () => {
 });
 
 Deno.test("a slice is over after its time and not before", async () => {
-  const long = new EventLoopSlice(1_000_000);
-  const none = new EventLoopSlice(0);
+  const long = new EventLoopSlice(1_000_000, systemClock);
+  const none = new EventLoopSlice(0, systemClock);
   assertEquals([long.isOver, none.isOver], [false, true]);
   await long.renew();
   assertEquals(long.isOver, false);
+});
+
+Deno.test("a slice never ends on a simulated clock", () => {
+  assertEquals(new EventLoopSlice(0, new FakeClock()).isOver, false);
 });
 
 Deno.test("forEachConcurrently starts no further item after one has failed", async () => {

@@ -139,7 +139,7 @@ export class Informer<E extends Entry = Entry> {
 
   async #listAndWatch(signal: AbortSignal): Promise<void> {
     const { cachedKeys, onCurrent, onDelete, onPut } = this.#handlers;
-    const slice = new EventLoopSlice(this.#options.sliceMs ?? Infinity);
+    const slice = new EventLoopSlice(this.#options.sliceMs ?? Infinity, this.#options.clock);
     const events = await this.#source.open(signal, () => this.#isCurrent = false);
     const vanished = new VanishedKeys(cachedKeys);
     for await (const event of events) {

@@ -62,10 +62,6 @@ export interface OperatorOptions
    */
   readonly time?: BrokerTime;
   readonly clock?: Clock;
-  /**
-   * How long work is allowed to block the event loop, in real ms. A simulation sets `Infinity` to stay deterministic.
-   */
-  readonly sliceMs?: number;
 }
 
 /** Runs the control plane's controllers. An instance uses the same NATS client (`options.bus`) all its life. */
@@ -88,7 +84,7 @@ export class Operator {
 
   constructor(options: OperatorOptions) {
     const { admin, bounds, buckets, bus, clock = systemClock, taskSettleMs = ORPHAN_SETTLE_MS, ...shared } = options;
-    const { log, sliceMs = PACING.sliceMs } = shared;
+    const { log } = shared;
     const time = this.#time = options.time ?? new BrokerTime(bus, clock, bounds.staleAfterMs);
     this.#durations = new Durations(time, clock);
     const context: OperatorContext = this.#context = {
@@ -103,10 +99,10 @@ export class Operator {
       malformed: new MalformedLog(log, buckets.fleetSize, clock),
       clock,
       inform: (source, handlers) => {
-        const options = { ...PACING, sliceMs, clock, log };
+        const options = { ...PACING, clock, log };
         this.#informers.push(new Informer(this.#unreadable.track(source), handlers, options));
       },
-      queue: (what, reconcile) => this.#addQueue(what, reconcile, sliceMs),
+      queue: (what, reconcile) => this.#addQueue(what, reconcile),
     };
     this.#unreadable = new UnreadableResources(context);
     const deployments = this.#deploymentCache = new DeploymentCache(clock);
@@ -264,7 +260,7 @@ export class Operator {
     for (const controller of [this.#devices, this.#deployments, this.#tasks, this.#schedules]) controller.resync();
   }
 
-  #addQueue(what: string, reconcile: Reconcile, sliceMs: number): WorkQueue {
+  #addQueue(what: string, reconcile: Reconcile): WorkQueue {
     const { clock, log } = this.#context;
     const onError = (key: string, error: unknown) => {
       const { code, retry } = isFleetError(error) ? error : {};
@@ -283,7 +279,7 @@ export class Operator {
     };
     const handle = this.#durations.instrument(what, reconcile);
     const concurrency = this.#context.store.namespace === undefined ? NATS_CONCURRENCY : RECONCILE_CONCURRENCY;
-    const queue = new WorkQueue({ ...PACING, sliceMs, concurrency, handle, onError, clock });
+    const queue = new WorkQueue({ ...PACING, concurrency, handle, onError, clock });
     this.#queues.set(what, queue);
     return queue;
   }

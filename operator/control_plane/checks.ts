@@ -18,7 +18,7 @@ import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { EventLoopSlice } from "../../lib/async.ts";
 import { ServerStorageError } from "../../lib/bus/bus_error.ts";
 import type { Bus, ServerFacts } from "../../lib/bus/port.ts";
-import type { Clock } from "../../lib/deadline.ts";
+import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { OperatorState } from "../metrics/monitor.ts";
 import { documentBytes } from "../runtime/documents.ts";
 import { RECONCILE_RETRY_MAX_MS } from "../runtime/work_queue.ts";
@@ -301,7 +301,7 @@ async function findSuspects(
   const devices = new Set(fleet.lost.keys());
   const names = new Set<string | null | undefined>();
   const hasNone = Iterator.from(cache.deployments).next().done;
-  const slice = new EventLoopSlice(SCAN_SLICE_MS);
+  const slice = new EventLoopSlice(SCAN_SLICE_MS, systemClock);
   for (const id of cache.deviceIds) {
     if (slice.isOver) await slice.renew();
     const { entries, generation } = cache.desiredState(id);

@@ -44,8 +44,6 @@ export interface OperatorContext {
    * seen newer data, so our caches need time to catch up.
    */
   readonly foreignWriteSettleMs: number;
-  /** How long work may block the event loop. */
-  readonly sliceMs?: number;
   readonly clock: Clock;
   readonly log: Logger;
   /**

@@ -51,7 +51,7 @@ export class Standings<S> {
   }
 
   async refresh(name: string, source: StandingSource<S>): Promise<ReadonlyMap<string, S>> {
-    const { fleet, sliceMs = PACING.sliceMs } = this.#context;
+    const { clock, fleet } = this.#context;
     const basis = `${source.basis} ${fleet.clockStep?.revision}`;
     const before = this.#known.get(name);
     const known = before?.basis === basis
@@ -59,7 +59,7 @@ export class Standings<S> {
       : { basis, standings: new Map<string, S>(), stale: new Set(source.reach()) };
     this.#known.set(name, known);
     const { stale, standings } = known;
-    const slice = new EventLoopSlice(sliceMs);
+    const slice = new EventLoopSlice(PACING.sliceMs, clock);
     // More devices become stale while the loop yields, so it iterates over a copy. Otherwise it might never end.
     for (const id of new Set([...stale, ...source.polled])) {
       stale.delete(id);

@@ -141,7 +141,7 @@ export class WorkQueue {
   /** Handles keys until the signal aborts, then waits for running handlers. */
   async run(signal: AbortSignal): Promise<void> {
     using _ = onAbort(signal, () => this.#wake?.());
-    const slice = new EventLoopSlice(this.#options.sliceMs);
+    const slice = new EventLoopSlice(this.#options.sliceMs, this.#clock);
     while (!signal.aborted) {
       this.#takeDue();
       while (this.#canStart() && !slice.isOver) this.#startNext();

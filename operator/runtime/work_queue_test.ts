@@ -1,4 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
+import { systemClock } from "../../lib/deadline.ts";
 import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";
 import { WorkQueue, type WorkQueueOptions } from "./work_queue.ts";
 
@@ -229,7 +230,7 @@ Deno.test("handlers that never wait do not starve incoming messages", async () =
     handled++;
     return Promise.resolve(null);
   };
-  await withQueue({ handle, sliceMs: 5 }, async (queue) => {
+  await withQueue({ handle, sliceMs: 5, clock: systemClock }, async (queue) => {
     for (let index = 0; index < 4_000; index++) queue.add(`k${index}`);
     await new Promise((resolve) => setTimeout(resolve, 1));
     assert(handled < 4_000, "a timer came before all of 200 ms of work was done");

@@ -40,7 +40,10 @@ type ReleaseOutcome =
   | { readonly kind: "over" }
   | { readonly kind: "observed" };
 
-type ReleaseContext = Pick<TaskContext, "bucket" | "fleet" | "groups" | "intents" | "runs" | "store" | "time">;
+type ReleaseContext = Pick<
+  TaskContext,
+  "bucket" | "clock" | "fleet" | "groups" | "intents" | "runs" | "store" | "time"
+>;
 
 /**
  * Sends the task to the next batch of devices in a wave.
@@ -85,7 +88,7 @@ export async function releaseWave(
 }
 
 async function findFirstRevoked(context: ReleaseContext, run: TaskRun, ids: Iterable<string>): Promise<string | null> {
-  const slice = new EventLoopSlice(RECONCILE_SLICE_MS);
+  const slice = new EventLoopSlice(RECONCILE_SLICE_MS, context.clock);
   for (const id of ids) {
     if (slice.isOver) await slice.renew();
     // An unauthorized device ends the run for good. So if the cache says "unauthorized", confirm with a fresh lookup.

@@ -10,6 +10,7 @@ import { IntentCache, RunCache } from "./caches.ts";
 import { type ReleasedRun, releaseWave } from "./intents.ts";
 import { RELEASE_BATCH } from "./placement.ts";
 import { RunProgress } from "./progress.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { scriptedGroups } from "../../testing/scripted/scripted_groups.ts";
@@ -57,6 +58,7 @@ async function world(deviceCount: number) {
       ({ metadata }) => Promise.resolve(source.groupsOf(metadata.name)),
       ({ metadata }) => Promise.resolve((source.read ?? source.groupsOf)(metadata.name)),
     ),
+    clock: new FakeClock(),
     time: { nowMs: () => source.nowMs },
   };
   const run: TaskRun = started.resource;

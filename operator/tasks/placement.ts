@@ -45,7 +45,7 @@ export const RELEASE_BATCH = 64;
  */
 export const GROUPS_UNKNOWN = "E_TASK_GROUPS_UNKNOWN";
 
-type PlacementContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket" | "time">;
+type PlacementContext = Pick<TaskContext, "clock" | "fleet" | "groups" | "store" | "bucket" | "time">;
 
 /**
  * Finds the devices that a task run targets. Every device edit made before the run was created is taken into account.
@@ -66,7 +66,7 @@ export async function gatherTargets(context: PlacementContext, run: TaskRun): Pr
     throw groupsUnknownError("the fleet", error);
   }
   const unsure: TargetCandidate[] = [];
-  const slice = new EventLoopSlice(RECONCILE_SLICE_MS);
+  const slice = new EventLoopSlice(RECONCILE_SLICE_MS, context.clock);
   for (const device of selected.values()) {
     if (slice.isOver) await slice.renew();
     const { metadata: { labels = {}, name }, status } = device;

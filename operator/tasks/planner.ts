@@ -45,7 +45,10 @@ type PlanOutcome =
   | { readonly kind: "waiting"; readonly devices: readonly string[] }
   | { readonly kind: "later"; readonly afterMs: RequeueMs };
 
-type PlannerContext = Pick<TaskContext, "deployments" | "fleet" | "groups" | "store" | "bucket" | "time" | "log">;
+type PlannerContext = Pick<
+  TaskContext,
+  "clock" | "deployments" | "fleet" | "groups" | "store" | "bucket" | "time" | "log"
+>;
 
 /**
  * A device that is skipped for one of these reasons is skipped at once, because waiting would not help. For any other

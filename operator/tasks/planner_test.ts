@@ -9,6 +9,7 @@ import { decodeDeviceDocument } from "../cache/device_documents.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
 import { Interner } from "../runtime/documents.ts";
 import { planRun } from "./planner.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { info as deviceInfo } from "../../testing/samples/fleet_documents.ts";
 import { RUN_ID, taskRun } from "../../testing/samples/task_samples.ts";
@@ -69,6 +70,7 @@ async function planner(devices: readonly string[]) {
           ? Promise.reject(new Error("the directory is away"))
           : Promise.resolve(spec.groups);
       }),
+      clock: new FakeClock(),
       time: { nowMs: () => START_MS },
       log: silentLogger,
     },

@@ -20,6 +20,7 @@ export function settle(): Promise<void> {
 
 /** A clock that moves only when a test says so. */
 export class FakeClock implements Clock {
+  readonly isSimulated = true;
   #monotonicMs = 0;
   #wallOffsetMs: number;
   readonly #sleepers = new Set<Sleeper>();

@@ -74,7 +74,6 @@ export async function startOperator(
     foreignWriteSettleMs: 2_000,
     log: silentLogger,
     clock,
-    sliceMs: Infinity,
   }).run(stopping.signal);
   const stop = async () => {
     stopping.abort();

@@ -47,11 +47,9 @@ export async function tellStory(
   seed: number,
   tell = (stage: Stage) => new Story(stage).tell(),
 ): Promise<{ diary: readonly string[]; failure?: Error }> {
-  const [{ random }, { now }] = [Math, performance];
+  const { random } = Math;
   // The operator's retries have jitter.
   Math.random = seededRandom(seed);
-  // Long work yields to a real timer when its time slice is over, which would make the story depend on the machine's load.
-  performance.now = () => 0;
   const stage = new Stage(new Dice(seed));
   try {
     await tell(stage);
@@ -62,7 +60,6 @@ export async function tellStory(
   } finally {
     await stage.world.stopOperators();
     Math.random = random;
-    performance.now = now;
   }
 }
 

@@ -7,6 +7,7 @@
 import type { Clock } from "../../../lib/deadline.ts";
 
 export class TickClock implements Clock {
+  readonly isSimulated = true;
   readonly #sleepers = new Map<() => void, number>();
 
   constructor(readonly nowMs: () => number, readonly monotonicMs: () => number = nowMs) {}
