@@ -557,7 +557,13 @@ export class PodmanEngine implements ContainerEngine {
     const request = { what, method: "POST", path: `${containerPath(id)}/stop`, timeoutMs } as const;
     for (let tries = 0; tries < STOP_TRIES_MAX; tries++) {
       const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
-      const { status } = await this.#api.expect({ ...request, ...query }, [204, 304, 404]);
+      const { status } = await this.#api.expect({ ...request, ...query }, [204, 304, 404]).catch(async (error) => {
+        // Podman also answers with an error if it has stopped the container and then fails to clean up. Ubuntu's
+        // AppArmor profiles cause that, because they keep Podman from ending its network helper.
+        const found = isOtherRefusal(error) ? await inspectContainer(this.#api, id, inspectedRuns) : null;
+        if (found?.State.Status !== "exited" && found?.State.Status !== "stopped") throw error;
+        return { status: 304 };
+      });
       if (status === 404) return;
       // Check that the container has really stopped, because Podman 4.3 can lose a stop request in two ways. It ignores
       // the request while the container awaits its automatic restart, as a crashing container mostly does. And it

@@ -76,3 +76,21 @@ Deno.test("a container whose start Podman has not recorded starts at the second 
     await engine.start("a");
     assertEquals(State.Status, "running");
   }));
+
+Deno.test("a stop that Podman answers with an error succeeds only if the container has exited for good", () =>
+  inTempDir(async (folder) => {
+    const path = `${folder}/podman.sock`;
+    const State = { Status: "running", ExitCode: 0 };
+    const inspected = { RestartCount: 0, State, HostConfig: { RestartPolicy: { Name: "always" } } };
+    const message = "kill network process: permission denied";
+    await using _server = Deno.serve(
+      { path, onListen() {} },
+      ({ url }) => url.endsWith("/json") ? Response.json(inspected) : Response.json({ message }, { status: 500 }),
+    );
+    const engine = new PodmanEngine(path);
+    for (State.Status of ["running", "stopping"]) await assertRejects(() => engine.stop("a"), Error, message);
+    State.Status = "stopped";
+    await assertRejects(() => engine.stop("a"), Error, "keeps restarting");
+    State.Status = "exited";
+    await engine.stop("a");
+  }));
