@@ -185,6 +185,13 @@ export interface ContainerEngine {
    * @throws {FleetError} `E_ENGINE_NO_CONTAINER`
    */
   inspect(id: string, signal?: AbortSignal): Promise<ContainerDetails>;
+  /**
+   * Begins an extra health check of a container that has just started, unless a failure would count or a check is under
+   * way. A later `list` shows the result.
+   *
+   * @returns false once failures count, so that further calls are useless
+   */
+  checkHealthEarly(id: string): Promise<boolean>;
   /** The size of the files that a container has written outside its volumes, in bytes. It can take seconds. */
   layerBytes(id: string): Promise<number>;
   /** Whether any hardware at `paths`, such as `/dev/ttyUSB0`, has been unplugged since the container started. */

@@ -41,12 +41,13 @@ function labelsOf(filters: string | null): Record<string, string | null> {
   }));
 }
 
-/** Answers a container's request: `start`, `stop`, `unpause`, `rename`, or none to remove it. */
+/** Answers a container's request: `start`, `stop`, `unpause`, `rename`, `healthcheck`, or none to remove it. */
 async function change(engine: FakeEngine, id: string, action: string, query: URLSearchParams): Promise<Response> {
   if (action === "start") await engine.start(id);
   else if (action === "stop") await engine.stop(id, query.get("timeout") === "0");
   else if (action === "unpause") await engine.unpause(id);
   else if (action === "rename") await engine.rename(id, query.get("name") ?? "");
+  else if (action === "healthcheck") await engine.checkHealthEarly(id);
   else await engine.remove(id, query.get("volumes") === "true");
   return new Response(null, { status: 204 });
 }
@@ -71,14 +72,20 @@ function specOf({ healthconfig, secret_env: variables = {}, secrets = [], volume
       .map(({ Dest, Name }) => ({ name: Name, target: Dest })),
     secrets: [...files, ...Object.entries(variables).map(([env, name]) => ({ name, env }))],
     ...(healthconfig === undefined ? {} : {
-      healthCheck: { command: healthconfig.Test.slice(1), intervalS: 1, timeoutS: 1, retries: 1, startPeriodS: 0 },
+      healthCheck: {
+        command: healthconfig.Test.slice(1),
+        intervalS: 1,
+        timeoutS: 1,
+        retries: 1,
+        startPeriodS: (healthconfig.StartPeriod ?? 0) / 1e9,
+      },
     }),
   };
 }
 
 type SentSpec = Omit<ContainerSpec, "healthCheck" | "secrets" | "volumes"> & {
   readonly Networks?: Readonly<Record<string, unknown>>;
-  readonly healthconfig?: { readonly Test: readonly string[] };
+  readonly healthconfig?: { readonly Test: readonly string[]; readonly StartPeriod?: number };
   readonly secret_env?: Readonly<Record<string, string>>;
   readonly secrets?: readonly { readonly Source: string }[];
   readonly volumes?: readonly { readonly Name: string; readonly Dest: string; readonly IsAnonymous?: boolean }[];
@@ -106,7 +113,7 @@ async function inspect(engine: FakeEngine, nameOrId: string, logFileOf: LogFileO
     Id: id,
     Name: name,
     StaticDir: `${dirname(logFile)}/overlay-containers/${id}/userdata`,
-    Config: { Labels: labels },
+    Config: { Labels: labels, Healthcheck: { StartPeriod: (engine.specOf(id).healthCheck?.startPeriodS ?? 0) * 1e9 } },
     Mounts: volumes.map(({ name, target }) => ({ Name: name, Destination: target })),
     RestartCount: restarts,
     State: { Status: state, ExitCode: exitCode, StartedAt: new Date(startedAtS * 1_000).toISOString() },

@@ -78,6 +78,8 @@ export class FakeEngine implements ContainerEngine {
   before: (call: number, what: string) => void | Promise<void> = () => {};
   /** Called after each change, before it is answered. */
   after: (call: number, what: string) => void | Promise<void> = () => {};
+  /** Whether the program in a container is ready, so that an early health check passes. */
+  isReady: (id: string) => boolean = () => false;
   /** A new value stands for an upgrade of Podman. */
   installedVersion = "4.3.1";
   away = false;
@@ -135,6 +137,13 @@ export class FakeEngine implements ContainerEngine {
     signal?.throwIfAborted();
     await this.#call(`inspect ${this.#nameOf(id)}`);
     return { volumes: this.volumesOf(id), isDamaged: this.#must(id, "inspect").isDamaged ?? false };
+  }
+
+  /** A container's start period lasts until a check has a result. */
+  async checkHealthEarly(id: string): Promise<boolean> {
+    if (this.#containers.get(id)?.container.health !== "starting") return false;
+    if (this.isReady(id)) this.check(id, true);
+    return true;
   }
 
   async layerBytes(id: string): Promise<number> {

@@ -31,6 +31,8 @@ export interface EngineWorld {
   readonly crash?: (id: string, times: number) => void;
   /** Lets the fake do what a real container does whose command writes a file. */
   readonly write?: (id: string, sizeBytes: number) => void;
+  /** Lets the fake do what a real container does whose program has finished starting. */
+  readonly becomeReady?: () => void;
   /** Runs a container's health check once, besides what the engine does by itself. */
   readonly check: (container: EngineContainer) => Promise<void>;
   /** Makes a secret on the device. */
@@ -170,6 +172,22 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       }
       await engine.start(await engine.create(spec(world, "none")));
       assertEquals((await only(world, "none")).health, null);
+    },
+  },
+  {
+    name: "early health checks find a container healthy long before its interval, and their failures do not count",
+    async run(world) {
+      const { engine } = world;
+      const command = ["/bin/sh", "-c", "echo >>/checks; [ $(/bin/busybox wc -l </checks) -ge 3 ]"];
+      const healthCheck = { command, intervalS: 600, timeoutS: 30, retries: 1, startPeriodS: 0 };
+      const id = await engine.create(spec(world, "slow", { healthCheck }));
+      await engine.start(id);
+      world.becomeReady?.();
+      await waitUntil("a result", async () => {
+        assert(await engine.checkHealthEarly(id));
+        return (await only(world, "slow")).health !== "starting";
+      }, 60_000);
+      assertEquals((await only(world, "slow")).health, "healthy");
     },
   },
   {

@@ -20,6 +20,7 @@ function fakeWorld(engine = new FakeEngine()): EngineWorld {
     damageImage: () => Promise.resolve(engine.damageImage(fragileImage)),
     damageContainer: (id) => Promise.resolve(engine.damageContainer(id)),
     exit: ({ id }, code) => Promise.resolve(engine.exit(id, code)),
+    becomeReady: () => engine.isReady = () => true,
     crash: (id, times) => engine.restart(id, times),
     write: (id, sizeBytes) => void engine.written.set(id, sizeBytes),
     check: ({ id }) => Promise.resolve(engine.check(id)),
@@ -30,9 +31,16 @@ function fakeWorld(engine = new FakeEngine()): EngineWorld {
   };
 }
 
+/** `PodmanEngine` compares a container's start with the real time. */
+class RealTimeEngine extends FakeEngine {
+  protected override clockS(): number {
+    return Math.floor(Date.now() / 1_000);
+  }
+}
+
 async function socketWorld(): Promise<EngineWorld> {
   const directory = await Deno.makeTempDir();
-  const engine = new FakeEngine();
+  const engine = new RealTimeEngine();
   const server = serveEngine(engine, `${directory}/podman.sock`);
   return {
     ...fakeWorld(engine),

@@ -118,6 +118,21 @@ export class HealthChecks {
     return health === "unhealthy" && isInGrace(checks, checks.checkedMs) ? "starting" : health;
   }
 
+  /**
+   * Begins an extra check during the container's start period, and returns whether that period lasts. Podman's first
+   * check comes before most programs are ready, and its second a whole interval later.
+   */
+  async checkEarly(id: string): Promise<boolean> {
+    const found = await inspectContainer(this.#api, id, inspectedChecks);
+    if (found === null) return false;
+    const { mayBeChecking, startedMs, timeoutMs } = checksOf(found);
+    // `graceMs` would be too long for a container of an older agent, whose failures Podman counts from the start.
+    const startPeriodMs = (found.Config.Healthcheck?.StartPeriod ?? 0) / NS_PER_MS;
+    if (this.#clock.nowMs() + START_DELAY_MS >= startedMs + startPeriodMs) return false;
+    if (!mayBeChecking) this.#check(id, timeoutMs);
+    return true;
+  }
+
   forget(id: string): void {
     this.#probes.delete(id);
   }

@@ -33,6 +33,11 @@ class Checked {
     };
   }
 
+  checkEarlyAt(nowS: number): Promise<boolean> {
+    this.nowS = nowS;
+    return this.#checks.checkEarly("app");
+  }
+
   /** Its health at each of these times. */
   async healthAt(...times: number[]): Promise<(ContainerHealth | null)[]> {
     const seen: (ContainerHealth | null)[] = [];
@@ -90,4 +95,14 @@ Deno.test("a failure during the first interval does not count, even if Podman ha
   assertEquals(await app.healthAt(1_035), ["starting"]);
   app.checkedS = 1_030;
   assertEquals(await app.healthAt(1_035), ["unhealthy"]);
+});
+
+Deno.test("an early check runs only if Podman would not count its failure, and never beside another check", async () => {
+  const app = Object.assign(new Checked(), { startPeriodS: 30 });
+  assertEquals([await app.checkEarlyAt(1_001), app.ownChecks], [true, 0]);
+  app.isChecking = false;
+  assertEquals([await app.checkEarlyAt(1_027), app.ownChecks], [true, 1]);
+  assertEquals([await app.checkEarlyAt(1_028), app.ownChecks], [false, 1]);
+  app.startPeriodS = 0;
+  assertEquals([await app.checkEarlyAt(1_001), app.ownChecks], [false, 1]);
 });

@@ -258,6 +258,10 @@ export class PodmanEngine implements ContainerEngine {
     }
   }
 
+  checkHealthEarly(id: string): Promise<boolean> {
+    return this.#health.checkEarly(id);
+  }
+
   async layerBytes(id: string): Promise<number> {
     return (await this.#api.get({ ...inspectRequest(id), query: { size: "true" } }, inspectedSize)).SizeRw ?? 0;
   }

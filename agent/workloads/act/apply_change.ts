@@ -21,6 +21,8 @@ import {
   type ApplyOptions,
   applySteps,
   callEngine,
+  checkDependencies,
+  CONTAINER_LOOK_MS,
   createContainer,
   fetchImages,
   outcomeOf,
@@ -29,8 +31,6 @@ import {
   WORKLOAD_SETTLE_MS,
 } from "./apply_steps.ts";
 
-/** Interval between checks of new containers during their trial, in ms. */
-const CONTAINER_LOOK_MS = 1_000;
 /** How long a trial waits for a job or a migration, in ms. A hung job must not keep the service down for ever. */
 const MIGRATION_WAIT_MS = 60 * 60_000;
 /**
@@ -338,10 +338,11 @@ async function areProven(
         late.key,
       );
     }
+    const isChecking = await checkDependencies(waiting.map(([slot]) => slot), containers, options);
     if (nowMs - lastStartMs < provenMs) await clock.sleep(CONTAINER_LOOK_MS);
     // If the signal has aborted, stop waiting. A health check or a job can outlast the agent's time to shut down.
     else if (signal.aborted) return false;
-    else await pause(clock, WORKLOAD_SETTLE_MS, signal);
+    else await pause(clock, isChecking ? CONTAINER_LOOK_MS : WORKLOAD_SETTLE_MS, signal);
   }
 }
 

@@ -10,18 +10,21 @@ import { bounded } from "../../../contracts/core/formats.ts";
 import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
 import { DiskFullError, engineError, ignoreRefusal } from "../../podman/engine_error.ts";
 import type { ExposedBinds } from "../../podman/volumes/exposed_binds.ts";
-import type { ContainerEngine } from "../../podman/port.ts";
+import type { ContainerEngine, EngineContainer } from "../../podman/port.ts";
 import { containerSpec } from "../container_labels.ts";
 import type { ImagePuller } from "../images/image_puller.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { ContainerSurvey } from "../observe/container_survey.ts";
 import type { Problem } from "../plan/plan_containers.ts";
 import type { SlotPlan, Step } from "../plan/plan_slots.ts";
+import { awaitedChecks } from "../plan/start_order.ts";
 import type { DeliveredSecrets } from "./delivered_secrets.ts";
 import { canRepair } from "./repair_check.ts";
 
 /** Delay before checking containers after a change, in ms: most broken ones exit by then. */
 export const WORKLOAD_SETTLE_MS = 5_000;
+/** Interval between checks of containers that are on trial, or that keep others waiting, in ms. */
+export const CONTAINER_LOOK_MS = 1_000;
 
 /**
  * On a full disk, the agent can free space by recreating a container, which discards its writable layer. It does so
@@ -215,6 +218,29 @@ export async function largeLayerBytes(id: string, engine: Pick<ContainerEngine, 
     if (!isFleetError(error)) throw error;
     return 0;
   }
+}
+
+/**
+ * Begins the health checks that the `waiting` containers depend on, ahead of Podman's schedule.
+ *
+ * @returns whether the caller should list the containers again after {@link CONTAINER_LOOK_MS}
+ */
+export async function checkDependencies(
+  waiting: readonly SlotPlan[],
+  listed: readonly EngineContainer[],
+  { engine, onProgress }: ApplyOptions,
+): Promise<boolean> {
+  let isChecking = false;
+  for (const { id } of awaitedChecks(waiting, listed)) {
+    onProgress();
+    try {
+      if (await engine.checkHealthEarly(id)) isChecking = true;
+    } catch (error) {
+      // Podman's own checks still run, and the next listing notices if Podman is unreachable.
+      if (!isFleetError(error)) throw error;
+    }
+  }
+  return isChecking;
 }
 
 export function isDiskFull(error: unknown): boolean {

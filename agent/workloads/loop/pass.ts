@@ -11,7 +11,7 @@
  */
 import type { EngineContainer } from "../../podman/port.ts";
 import { applyPlan } from "../act/apply_plan.ts";
-import { WORKLOAD_SETTLE_MS } from "../act/apply_steps.ts";
+import { checkDependencies, CONTAINER_LOOK_MS, WORKLOAD_SETTLE_MS } from "../act/apply_steps.ts";
 import { listContainers } from "../observe/list_containers.ts";
 import { keptImages } from "../plan/deployment_record.ts";
 import { planContainers } from "../plan/plan_containers.ts";
@@ -119,6 +119,8 @@ async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promi
   if (outcome === "stale") return outcome;
   // Podman tells nobody when a new container exits or becomes healthy, so the loop looks again soon.
   if (outcome === "changed" || plan.isSettling) parts.lookAgainIn(WORKLOAD_SETTLE_MS);
+  const waiting = plan.upkeep.filter(({ awaitsOthers }) => awaitsOthers);
+  if (await checkDependencies(waiting, plan.containers, parts)) parts.lookAgainIn(CONTAINER_LOOK_MS);
   return outcome;
 }
 

@@ -118,7 +118,8 @@ export class WorkloadLoop {
     const nowMs = clock.monotonicMs();
     return Math.min(
       startedMs + resyncMs,
-      this.#recheckMs > nowMs ? this.#recheckMs : Number.POSITIVE_INFINITY,
+      // A check that fell due during a slow iteration has not happened yet.
+      this.#recheckMs > startedMs ? this.#recheckMs : Number.POSITIVE_INFINITY,
       upkeepAttempts.nextDueMs(nowMs),
       restarts.nextDueMs(),
       changes.nextDueMs(nowMs),

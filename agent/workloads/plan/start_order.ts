@@ -8,6 +8,7 @@
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import type { EngineContainer } from "../../podman/port.ts";
+import { LABELS } from "../container_labels.ts";
 import type { Workload } from "../kept_workloads.ts";
 import { belongsTo, containerOf, type Owned } from "./deployment_record.ts";
 import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
@@ -47,6 +48,15 @@ export function awaitedBy({ dependsOn = [] }: WorkloadContainer, workload: Workl
       return wanted !== undefined && meets(one.container, wanted, dependency) && belongsTo(workload, one);
     });
   return dependsOn.filter((dependency) => !isMet(dependency)).map(({ name }) => name);
+}
+
+/** Finds the running containers whose first successful health check one of the `waiting` containers needs. */
+export function awaitedChecks(waiting: readonly SlotPlan[], listed: readonly EngineContainer[]): EngineContainer[] {
+  const isAwaited = ({ labels }: EngineContainer) =>
+    waiting.filter(({ owner }) => owner.deploymentId === labels[LABELS.deploymentId])
+      .flatMap(({ wanted }) => wanted?.dependsOn ?? [])
+      .some(({ condition, name }) => condition === "healthy" && name === labels[LABELS.container]);
+  return listed.filter((one) => one.phase === "running" && one.health === "starting" && isAwaited(one));
 }
 
 function meets(container: EngineContainer, wanted: WorkloadContainer, { condition }: Dependency): boolean {

@@ -124,6 +124,21 @@ stackTest("after a boot the agent starts the containers in order, without NATS",
   await assertRuns(world, OLD_RUNS);
 });
 
+for (const event of ["change", "boot"]) {
+  stackTest(`after a ${event}, a dependant starts within two seconds of its server being ready`, async (world) => {
+    if (event === "change") desire(world, stack("3", "4"));
+    else {
+      reboot(world);
+      world.begin();
+    }
+    await world.clock.advance(11_000);
+    assertEquals(runs(world).length, 1);
+    world.engine.isReady = () => true;
+    await world.until("the dependant", () => runs(world).length > 1, 2_000);
+    await assertRuns(world, event === "change" ? ["db 3", "migrate 4"] : OLD_RUNS);
+  });
+}
+
 stackTest("containers that wait after a boot are pending, and a fix does not wait for them", async (world) => {
   const { desiredState } = world;
   reboot(world);
