@@ -156,11 +156,13 @@ export class Field {
   /**
    * Substitutes variables in a single value, and parses it. On a `SyntaxError`, records an error for the user and
    * returns undefined.
+   *
+   * @param onDefault Called for each variable that takes its default
    */
-  read<T>(parse: (text: string) => T): T | undefined {
+  read<T>(parse: (text: string) => T, onDefault: (name: string) => void = () => {}): T | undefined {
     if (!this.isSet) return undefined;
     if (typeof this.written === "object") return this.error("must be a single value, not a list or a mapping");
-    return this.attempt(() => parse(interpolate(String(this.written), this.variables)));
+    return this.attempt(() => parse(interpolate(String(this.written), { ...this.variables, onDefault })));
   }
 
   attempt<T>(work: () => T): T | undefined {

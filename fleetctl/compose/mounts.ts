@@ -48,7 +48,7 @@ interface MountContext {
 type ConvertedMounts = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "devices">;
 
 /** Matches the paths that exist on every device. */
-const STANDARD_PATH_REGEXP = /^\/(?:(?:etc\/localtime|etc\/timezone|tmp)$|(?:proc|sys)(?:\/|$))/;
+const STANDARD_PATH_REGEXP = /^\/(?:(?:etc\/localtime|tmp)$|(?:proc|sys)(?:\/|$))/;
 const ENGINE_SOCKET_REGEXP = /\/(?:docker|balena(?:-engine)?)\.sock$/;
 /**
  * The mount options that convert without a warning. `ro` is supported, and `rw` and `rprivate` are defaults. The rest
@@ -196,7 +196,11 @@ function convertDevicePathMount(mount: Mount): ConvertedMounts {
   if (source.startsWith("/dev/") && !/^\/dev\/(?:shm|log|null)\b/.test(source)) {
     return { devices: [convertDevice(field, source, target)] };
   }
-  if (!STANDARD_PATH_REGEXP.test(source)) field.note(devicePathAdvice(mount));
+  if (source === "/etc/timezone") {
+    field.note(
+      "Debian 13 has no /etc/timezone, so the container cannot start there; mount only /etc/localtime, or set TZ",
+    );
+  } else if (!STANDARD_PATH_REGEXP.test(source)) field.note(devicePathAdvice(mount));
   return convertToVolume(mount, "bind", source);
 }
 

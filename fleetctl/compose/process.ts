@@ -25,9 +25,23 @@ function qualifyImage(name: string): string {
   return `${registry}/${isOfficial ? "library/" : ""}${path}${/[:@]/.test(path) ? "" : ":latest"}`;
 }
 
+/**
+ * Reads a service's image, and notes the variables that took their defaults. A pipeline that exports `TAG`, as it would
+ * for Docker, would otherwise deploy `${TAG:-latest}` as `latest` without noticing.
+ */
+function readImage(field: Field): string | undefined {
+  const defaulted = new Set<string>();
+  const image = field.read((text) => text, (name) => defaulted.add(name));
+  if (image && defaulted.size > 0) {
+    const flags = Array.from(defaulted, (name) => `--env ${name}=VALUE`).join(" ");
+    field.note(`defaults to ${image}, since your shell's variables are not read; for another image, pass ${flags}`);
+  }
+  return image;
+}
+
 export function programOf(service: Field) {
   const build = service.get("build").markHandled();
-  const image = service.get("image").text();
+  const image = readImage(service.get("image"));
   if (image && build.isSet) build.note(`devices build nothing; push ${qualifyImage(image)} before you apply`);
   if (!image && !build.isSet) service.error("has no image");
   return {

@@ -18,6 +18,8 @@ export interface Variables {
   get(name: string): string | undefined;
   /** Called for a variable that has neither a value nor a default, and so becomes empty. */
   onUnset(name: string): void;
+  /** Called for a variable that has no value, and so takes its default. */
+  onDefault?(name: string): void;
   readonly budget: Budget;
 }
 
@@ -61,7 +63,10 @@ function substitute(reference: string, variables: Variables, depth: number): str
   const other = () => interpolate(operand, variables, depth + 1);
   if (operator === "+") return isSet ? other() : "";
   if (isSet) return variables.budget.spendOnText(value);
-  if (operator === "-") return other();
+  if (operator === "-") {
+    variables.onDefault?.(name);
+    return other();
+  }
   if (operator === "?") {
     throw new SyntaxError(`needs a value for ${name}${operand && ` (${other()})`}; pass --env ${name}=VALUE`);
   }

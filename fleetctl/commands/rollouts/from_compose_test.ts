@@ -604,3 +604,20 @@ Deno.test("from-compose names NET_RAW where a service runs ping, and grants it o
     assertEquals(first.capabilities?.add, keys.includes("cap_add") ? ["NET_RAW"] : undefined);
   }
 });
+
+Deno.test("from-compose notes a mount of /etc/timezone, but not of /etc/localtime", async () => {
+  const notes = async (path: string) => (await converted(web(`volumes: ["${path}:${path}:ro"]`))).err;
+  assertStringIncludes(await notes("/etc/timezone"), "note: services.web.volumes[0]: Debian 13 has no /etc/timezone");
+  assertEquals(await notes("/etc/localtime"), "");
+});
+
+Deno.test("from-compose notes an image that comes from a variable's default", async () => {
+  const compose = 'services:\n  web: {image: "app:${TAG:-latest}", restart: "${RESTART:-always}"}';
+  for (const files of [{}, { ".env": "TAG=" }]) {
+    const { err } = await converted(compose, files);
+    assertStringIncludes(err, "note: services.web.image: defaults to app:latest");
+    assertStringIncludes(err, "pass --env TAG=VALUE\n");
+  }
+  assertEquals((await converted(compose, {}, "--env TAG=1.1")).err, "");
+  assertEquals((await converted(compose, { ".env": "TAG=1.1" })).err, "");
+});
