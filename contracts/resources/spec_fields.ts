@@ -25,6 +25,6 @@ export const writtenTime: Decoder<string> = withSchema(
 
 /** Decodes `spec.waitForOffline`. */
 export const waitForOffline: OptionalDecoder<boolean> = described(
-  "If false, Helm, Flux and Argo CD do not wait for targets that are offline or on hold. By default they do.",
+  "If false, fleetctl, Helm, Flux and Argo CD do not wait for targets that are offline or on hold. By default they do.",
   optional(flag),
 );

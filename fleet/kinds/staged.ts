@@ -9,8 +9,10 @@ import type { RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { deploymentProgress, describeDeploymentProgress } from "../deployments/kind.ts";
 import { deploymentChange } from "../deployments/staged_deployment.ts";
 import { causeAdvice } from "../devices/workload_advice.ts";
+import { counted } from "../display/format.ts";
 import type { FleetAccess, History } from "../ports/fleet_access.ts";
 import { offersUndo } from "../history/rollback_targets.ts";
+import { conditionOf } from "../resources/conditions.ts";
 import { type Description, withoutRepeats } from "../resources/kind.ts";
 import { describeReleaseProgress, pendingCount, releaseProgress } from "../releases/kind.ts";
 import { releaseChange } from "../releases/staged_release.ts";
@@ -67,6 +69,19 @@ export function continuedRollout(resource: StagedResource | undefined): RolloutS
   return resource && rollout?.identity === changeOf(resource).identity && rollout.rule !== "Undecided"
     ? rollout
     : undefined;
+}
+
+/**
+ * Says how many devices are still to come, if a rollout counts as done without them because of `waitForOffline: false`.
+ * Returns undefined for any other rollout. Helm, Flux and Argo CD go by the same conditions.
+ */
+export function offlineTargetsText(resource: StagedResource): string | undefined {
+  const { metadata, status } = resource;
+  if (status?.observedGeneration !== metadata.generation) return undefined;
+  if (conditionOf(resource, "Reconciling")?.reason !== "OfflineTargetsLeft") return undefined;
+  if (conditionOf(resource, "Stalled") !== undefined) return undefined;
+  const succeeded = "current" in status ? status.current : status.ready;
+  return `${counted(status.targets - succeeded, "device")} still to come (offline or on hold)`;
 }
 
 export async function progressOf(

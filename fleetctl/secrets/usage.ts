@@ -115,8 +115,12 @@ export interface Preview {
   readonly lines: readonly string[];
   /** Whether any device would restart containers, get or lose a registry login, or keep using a deleted value. */
   readonly touchesDevices: boolean;
-  /** The names of the deployments that use the secret, and of those among them that would restart containers. */
-  readonly deployments: Readonly<Record<"using" | "restarting", ReadonlySet<string>>>;
+  readonly deployments: {
+    /** The names of the deployments that use the secret. */
+    readonly using: ReadonlySet<string>;
+    /** The devices that would restart containers, by the name of the deployment. */
+    readonly restarting: ReadonlyMap<string, readonly Pick<Use, "device">[]>;
+  };
 }
 
 /**
@@ -134,7 +138,7 @@ export function previewOf(
   const catalog = new SecretCatalog([...secrets, changed]);
   const affected = uses.flatMap((use) => {
     const effect = effectOn(use, changed, catalog);
-    return effect === undefined ? [] : [{ effect, document: use.entry.document }];
+    return effect === undefined ? [] : [{ effect, device: use.device, document: use.entry.document }];
   });
   const alike = Map.groupBy(affected, ({ document, effect }) => `${document.name} ${effect}`);
   const lines = alike.values().flatMap(([first, ...others]) => {
@@ -154,9 +158,13 @@ export function previewOf(
   });
   const having = (...effects: Effect[]) =>
     new Set(affected.filter(({ effect }) => effects.includes(effect)).map(({ document }) => document.name));
+  const restarts = affected.filter(({ effect }) => effect === "restarts");
   return {
     lines: [...lines].sort(),
     touchesDevices: having("restarts", "pulls", "loses", "keeps").size > 0,
-    deployments: { using: having("restarts", "none"), restarting: having("restarts") },
+    deployments: {
+      using: having("restarts", "none"),
+      restarting: Map.groupBy(restarts, ({ document }) => document.name),
+    },
   };
 }

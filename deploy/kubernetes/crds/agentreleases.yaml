@@ -232,7 +232,8 @@ spec:
                   minimum: 1
                   maximum: 4000
                 waitForOffline:
-                  description: If false, Helm, Flux and Argo CD do not wait for targets that are offline or on hold. By default they do.
+                  description: If false, fleetctl, Helm, Flux and Argo CD do not wait for targets that are offline or on hold. By default
+                    they do.
                   type: boolean
                 acknowledgedHold:
                   description: Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl release proceed' does. One line of

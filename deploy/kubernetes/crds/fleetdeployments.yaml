@@ -939,7 +939,8 @@ spec:
                     writable.
                   type: boolean
                 waitForOffline:
-                  description: If false, Helm, Flux and Argo CD do not wait for targets that are offline or on hold. By default they do.
+                  description: If false, fleetctl, Helm, Flux and Argo CD do not wait for targets that are offline or on hold. By default
+                    they do.
                   type: boolean
                 window:
                   description: The hours in which a device may start a change. By default, at any time. End must differ from start.

@@ -15,7 +15,7 @@ import { withDetail } from "../../../fleet/display/format.ts";
 import { awaitedBy, waitingText } from "../../../fleet/display/waiting_text.ts";
 import { type FleetAccess, reportedValue } from "../../../fleet/ports/fleet_access.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
-import { isStaged } from "../../../fleet/kinds/staged.ts";
+import { isStaged, offlineTargetsText } from "../../../fleet/kinds/staged.ts";
 import { releaseProgress } from "../../../fleet/releases/kind.ts";
 import type { ResourceOf } from "../../../fleet/ports/resource_store.ts";
 import { isRolledBack, lastFailureOf } from "../../../fleet/deployments/rolled_back.ts";
@@ -221,6 +221,8 @@ class Waiter {
       if (unmet === undefined) {
         this.#open.delete(name);
         await terminal.out(`${qualifiedName(kind, name)} condition met\n`);
+        const left = goals.some(isReadyGoal) ? unawaitedText(resource) : undefined;
+        if (left !== undefined) await note(terminal, `${qualifiedName(kind, name)} has ${left}`);
         continue;
       }
       // Leave out the failed devices in two cases. If the wait is blocked, `printAdvice` explains the problem below. If
@@ -241,6 +243,10 @@ class Waiter {
     }
     return this.#open.size === 0 ? EXIT.ok : undefined;
   }
+}
+
+function unawaitedText(resource: Resource | undefined): string | undefined {
+  return resource && isStaged(resource) ? offlineTargetsText(resource) : undefined;
 }
 
 function awaitedText(resource: Resource | undefined): string | undefined {
@@ -364,6 +370,8 @@ function judgeGoal(goal: Goal, resource: ResourceOf[ResourceKind] | undefined): 
     const isMet = found.length > 0 && found.every((text) => (goal.value ?? text) === text);
     return verdict(isMet, `${goal.path} is ${found.length > 0 ? found.join(" ") : "not set"}`, hasEnded && isOfStatus);
   }
+  const left = isReadyGoal(goal) ? unawaitedText(resource) : undefined;
+  if (left !== undefined) return verdict(true, left);
   const found = status?.conditions?.find(({ type }) => type === goal.type);
   const text = found ? `${found.type} is ${found.status}: ${found.message}` : `it has no condition ${goal.type}`;
   const isRolloutBlocked = isReadyGoal(goal) && isBlocked(resource);

@@ -1,6 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
 import type { Condition } from "../../../contracts/resources/resource.ts";
+import { offlineTargetsLeft } from "../../../fleet/resources/conditions.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { addGoodRollout, heldRollout } from "../../../testing/fleetctl/troubled_fleet.ts";
@@ -216,5 +217,26 @@ Deno.test("wait rejects a goal that could never be met", async () => {
     const { kind, text } = await parseLine(`wait ${line}`);
     assertEquals(kind, "usage", line);
     assertStringIncludes(text, message);
+  }
+});
+
+Deno.test("wait and status succeed without offline devices if the spec says so, and count those devices", async () => {
+  const fleet = await MemoryFleet.open();
+  const spec = { waitForOffline: false };
+  const conditions = [{ ...offlineTargetsLeft("so far"), lastTransitionTime: ago(0) }];
+  const status = { targets: 12, ready: 11, failed: 0, pending: 1, observedGeneration: 1, conditions };
+  await fleet.deployment("web", spec, status);
+  await fleet.deployment("edited", spec, { ...status, observedGeneration: 0 });
+  await fleet.release("agent", spec, { ...DONE, targets: 5, conditions });
+  const cases = [
+    ["deployment", "web", EXIT.ok, "fleetdeployment/web has 1 device still to come (offline or on hold)"],
+    ["release", "agent", EXIT.ok, "agentrelease/agent has 3 devices still to come (offline or on hold)"],
+    ["deployment", "edited", EXIT.unfinished, undefined],
+  ] as const;
+  for (const [noun, name, ...expected] of cases) {
+    for (const line of [`wait ${noun}/${name} --for condition=Ready --timeout 0`, `${noun} status ${name}`]) {
+      const { code, err } = await runLine(fleet, line);
+      assertEquals([code, /\S+ has .* to come.*/.exec(err)?.[0]], expected, line);
+    }
   }
 });

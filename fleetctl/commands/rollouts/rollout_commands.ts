@@ -9,7 +9,7 @@ import { resourceIdentity } from "../../../contracts/resources/resource_identity
 import { counted } from "../../../fleet/display/format.ts";
 import { adviceDocument } from "../../../fleet/display/blocks.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
-import { progressOf, STAGED, targetCounts } from "../../../fleet/kinds/staged.ts";
+import { offlineTargetsText, progressOf, STAGED, targetCounts } from "../../../fleet/kinds/staged.ts";
 import { pendingRemoval, removalId } from "../../../fleet/deployments/removal.ts";
 import type { ResourceStore, StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
 import { printable, printableJson } from "../../../lib/printable.ts";
@@ -86,7 +86,7 @@ export function addRolloutCommands(parent: Command, kind: StagedKind, runner: Co
       );
   }
   const statusHelp = `
-Exits with 0 if every target runs the ${contentNoun}, ${EXIT.blocked} if the ${noun} needs attention, and ${EXIT.unfinished} while
+Exits with 0 if every awaited target runs the ${contentNoun}, ${EXIT.blocked} if the ${noun} needs attention, and ${EXIT.unfinished} while
 it is rolling out. To wait for the result, use 'fleetctl wait'.
 
 Examples:
@@ -230,6 +230,11 @@ async function statusCommand(
   const document = { ...description.data, advice: description.advice.map(adviceDocument) };
   if (output === "table") await terminal.out(renderDescription(description, terminal));
   else await terminal.out(output === "json" ? printableJson(document) : yamlStream([document]));
+  const left = offlineTargetsText(resource);
+  if (left !== undefined) {
+    await note(terminal, `${qualifiedName(kind, name)} has ${left}`);
+    return EXIT.ok;
+  }
   return { done: EXIT.ok, blocked: EXIT.blocked, unfinished: EXIT.unfinished }[progress];
 }
 

@@ -9,9 +9,11 @@ import type { FleetDeploymentStatus } from "../../../contracts/deployments/fleet
 import { deviceId, groupName } from "../../../contracts/core/formats.ts";
 import { registryHost, registryOf, registryUser, secretName } from "../../../contracts/containers/secrets.ts";
 import type { SecretRef, SecretValue, StoredSecret } from "../../../contracts/history/stored_secret.ts";
+import { isOnHold } from "../../../fleet/devices/holds.ts";
 import { hostNameHint } from "../../../fleet/devices/search.ts";
 import { type Column, numberColumn, optional } from "../../../fleet/display/blocks.ts";
 import { ageOf } from "../../../fleet/display/format.ts";
+import { offlineTargetsText } from "../../../fleet/kinds/staged.ts";
 import { holdRule } from "../../../fleet/rollout/holds.ts";
 import { secretText, withoutValues } from "../../../fleet/secrets/catalog.ts";
 import { markDeleted, rollBackSecret } from "../../../fleet/secrets/secret_store.ts";
@@ -241,8 +243,12 @@ async function review(
   }
   const awaited = wait ? preview?.deployments : undefined;
   const marks = new Map<string, string>();
-  for (const name of awaited?.restarting ?? []) {
-    marks.set(name, statusFingerprint((await fleet.store.get("FleetDeployment", name))?.status, ref));
+  for (const [name, uses] of awaited?.restarting ?? []) {
+    const deployment = await fleet.store.get("FleetDeployment", name);
+    const areAway = uses.every(({ device }) => device.status?.liveness !== "Online" || isOnHold(device, fleet.nowMs()));
+    // The deployment counts as done without these devices already, so their new value may never change its status.
+    if (areAway && deployment !== null && offlineTargetsText(deployment) !== undefined) continue;
+    marks.set(name, statusFingerprint(deployment?.status, ref));
   }
   await write(next);
   await terminal.out(`${secretText(ref)} ${DONE[verb]}\n`);

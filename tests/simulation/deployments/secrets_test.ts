@@ -374,14 +374,30 @@ containerTest(
   },
 );
 
+/** Runs a `secret` command with `--wait` while time passes, and returns all that it printed. */
+async function changeAndWait(world: ContainerFleet, line: string, value?: string): Promise<string> {
+  let text: string | undefined;
+  const command = fleetctl(world, `secret ${line} --wait --timeout 1m`, value).then((printed) => text = printed);
+  while (text === undefined) await world.run(1);
+  return await command;
+}
+
+containerTest("secret set --wait does not wait for an offline device if the spec says so", async (world) => {
+  await running(world, 3);
+  await world.edit("d1", {}, ["east", "edge"]);
+  await world.deploy({ waitForOffline: false });
+  for (const device of world.devices) device.isOnline = device.id !== "d1";
+  await world.run(12);
+  // The last two values are for the offline device alone.
+  for (const [scope, value] of [["--group edge", "two"], ["--group east", "three"], ["--device d1", "four"]]) {
+    assertStringIncludes(await changeAndWait(world, `set key ${scope}`, value), "web has 1 device still to come");
+    assertEquals(world.pasts, { "a+one a+two": 2, "a+one": 1 });
+  }
+});
+
 containerTest("secret set --wait fails on a typo, also the second time, and passes on the fix", async (world) => {
   await running(world, 2, ["c0"]);
-  const waited = async (line: string, value?: string) => {
-    let text: string | undefined;
-    const command = fleetctl(world, `secret ${line} --wait --timeout 1m`, value).then((printed) => text = printed);
-    while (text === undefined) await world.run(1);
-    return await command;
-  };
+  const waited = (line: string, value?: string) => changeAndWait(world, line, value);
   for (const _ of [1, 2]) assertStringIncludes(await waited("set key --group edge", "typo"), "web needs attention");
   assertStringIncludes(await fleetctl(world, "deployment devices web --phase pending"), "d1");
   assertStringIncludes(await waited("undo key --group edge"), "web condition met");
