@@ -9,7 +9,7 @@ import type { AgentCommand } from "../../updater/services/agent_command.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { Device, type DeviceKind, type DeviceRun, type LabDeviceOptions } from "./device.ts";
 import { CONTAINER_STORAGE, imagePath, type LabSystem } from "./lab_image.ts";
-import { applyRules, CONNECT_DEVICE, connectAsNeighbour, GATEWAY } from "./lab_network.ts";
+import { applyRules, CONNECT_DEVICE, connectAsNeighbour, FIRST_ADDRESS, GATEWAY } from "./lab_network.ts";
 import { endingWithUs, makeRunFolder, removeRunFolder } from "./run_folder.ts";
 
 const BOOT_TIMEOUT_MS = 90_000;
@@ -159,6 +159,16 @@ export class LabDevice extends Device {
   /** The words that make a program of this machine run in the device's network. */
   get inNetwork(): readonly string[] {
     return ["nsenter", "--target", `${this.#init}`, "--net"];
+  }
+
+  /** The words that make a program of this machine run on the gateway of the device's site. */
+  get onGateway(): readonly string[] {
+    return this.#neighbour?.of.onGateway ?? ["nsenter", "--target", `${this.#nspawn}`, "--net"];
+  }
+
+  /** The device's address in its site. */
+  get address(): string {
+    return this.#neighbour?.address ?? FIRST_ADDRESS;
   }
 
   #connectScript(): string {

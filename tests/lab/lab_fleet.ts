@@ -15,6 +15,7 @@ import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { askUpdater } from "../../testing/fleet/ask_updater.ts";
 import { type AgentBuild, defectPrelude } from "../../testing/builds/agent_builds.ts";
+import { buildRelease, importFrom } from "../../testing/builds/earlier_release.ts";
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { BEHAVIOUR_FILE, type LabBehaviour, labPrelude } from "./lab_agent.ts";
@@ -44,6 +45,8 @@ export interface LabFleetOptions {
   readonly kind?: DeviceKind;
   /** Version that the device begins with. Default `1.0.0` */
   readonly baseline?: string;
+  /** The commit of an earlier release, whose programs and installer the device begins with. Default today's sources */
+  readonly commit?: string;
   /** Form of what the device begins with. Default `script` */
   readonly form?: BinaryForm;
   /** JavaScript in front of the updater: how one of another age speaks. */
@@ -70,11 +73,20 @@ export type LabBuild = Omit<AgentBuild, "denoPath"> & Pick<LabProgram, "form" | 
 export interface LabRelease {
   readonly version: string;
   readonly form: BinaryForm;
+  /** The commit of an earlier release to build it from. Default today's sources */
+  readonly commit?: string | undefined;
 }
 
 /** Where the device sees a release. */
 function releaseFolder({ version, form }: LabRelease): string {
   return `release-${version}-${form}`;
+}
+
+/** An earlier release is laid out by its own lab, which knows its units and its installer. */
+async function releaseMaker({ commit }: LabRelease): Promise<typeof makeLabRelease> {
+  if (commit === undefined) return makeLabRelease;
+  const earlier = await importFrom(await buildRelease(commit), "tests/lab/lab_release.ts");
+  return earlier.makeLabRelease;
 }
 
 /** install.sh of a release, as a person would call it. */
@@ -118,7 +130,11 @@ export class LabFleet implements AsyncDisposable {
    * @param options System, bounds
    */
   static async start(options: LabFleetOptions): Promise<LabFleet> {
-    const baseline = { version: options.baseline ?? "1.0.0", form: options.form ?? "script" } as const;
+    const baseline = {
+      version: options.baseline ?? "1.0.0",
+      form: options.form ?? "script",
+      commit: options.commit,
+    } as const;
     const { kind = CONTAINERS } = options;
     await using stack = new AsyncDisposableStack();
     const deno = await deviceDeno(systemArchitecture(options.system), () => {});
@@ -197,7 +213,8 @@ export class LabFleet implements AsyncDisposable {
 
   /** Makes a release folder that the device sees from then on. */
   async makeRelease(release: LabRelease, updaterPrelude?: string): Promise<void> {
-    const agentSha256 = await makeLabRelease(`${this.fleet.directory}/share/${releaseFolder(release)}`, {
+    const make = await releaseMaker(release);
+    const agentSha256 = await make(`${this.fleet.directory}/share/${releaseFolder(release)}`, {
       ...release,
       arch: this.arch,
       denoPath: DENO_PATH,

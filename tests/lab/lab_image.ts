@@ -180,9 +180,15 @@ export async function ensureImage(system: LabSystem, say: (line: string) => void
  * @param system Of which system
  * @param packages Packages beside the essential ones
  * @param work The folder
+ * @param variant `extract` only unpacks the packages and their dependencies, without the essential ones
  * @throws {Error} when it cannot be made
  */
-export async function bootstrap(system: LabSystem, packages: readonly string[], work: string): Promise<void> {
+export async function bootstrap(
+  system: LabSystem,
+  packages: readonly string[],
+  work: string,
+  variant: "minbase" | "extract" = "minbase",
+): Promise<void> {
   const suite = SUITES[system];
   const { text, extension } = await debianSources(suite);
   const sources = `${work}/sources.${extension}`;
@@ -190,7 +196,7 @@ export async function bootstrap(system: LabSystem, packages: readonly string[], 
   await Deno.writeTextFile(sources, isPi ? withFirmware(text) : text);
   const architecture = DEB_ARCHITECTURES[systemArchitecture(system)];
   const { program, args } = endingWithUs([
-    ...["mmdebstrap", "--variant=minbase", `--architectures=${architecture}`, `--include=${packages.join(",")}`],
+    ...["mmdebstrap", `--variant=${variant}`, `--architectures=${architecture}`, `--include=${packages.join(",")}`],
     // Scenarios offer the firmware package again, as a newer version.
     ...(isPi ? ["--skip=cleanup/apt/cache"] : []),
     ...[suite, `${work}/root`, sources],
