@@ -25,6 +25,8 @@ const READS_AT_ONCE = 64;
  * downloads a few lists twice, but saves a request for each.
  */
 const SNAPSHOT_ABOVE_SHARE = 0.8;
+/** The names of Podman's source package, which is `libpod` up to Debian 12. Either name finds both. */
+const PODMAN_SOURCES = ["podman", "libpod"];
 
 /** Reads the installed versions of a source package, by device id. A device that has not reported them has no entry. */
 export async function readPackageVersions(bus: Bus, name: string): Promise<Listing<Map<string, string[]>>> {
@@ -69,8 +71,12 @@ async function readEveryList(bucket: KvBucket, name: string): Promise<Map<string
 /** The versions of a source package in a stored list. Undefined if the list is unreadable or a version is unknown. */
 function versionsOf(entry: BusEntry, name: string): string[] | undefined {
   const list = reportedValue(decodeEntry(entry, packageList, PACKAGE_LIST_MAX_BYTES));
+  if (list === undefined) return undefined;
+  const sources = PODMAN_SOURCES.includes(name) ? PODMAN_SOURCES : [name];
+  const versions = sources.flatMap((source) => versionsIn(list, source));
+  if (!versions.every((version) => version !== undefined)) return undefined;
   // Each version is copied, because a substring would keep the whole list in memory.
-  return list && versionsIn(list, name)?.map((version) => [...version].join(""));
+  return versions.map((version) => [...version].join(""));
 }
 
 async function devicesByDigest(bucket: KvBucket): Promise<Map<string | undefined, string[]>> {

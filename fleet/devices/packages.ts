@@ -24,7 +24,7 @@ const RELATIONS: Readonly<Record<string, readonly number[]>> = {
   ">": [1],
   ">>": [1],
 };
-/** The maximum number of unreported devices that the summary lists by name. */
+/** The maximum number of devices or OS releases that a message lists by name. */
 const NAMED_MAX = 3;
 
 /** Describes a valid query, for an error message that begins with "Expected". */
@@ -93,16 +93,42 @@ export function answerPackageQuery(
   const others = ids.length - matches.size - lacking - unreported.length;
   const summary = `${query.name}: ${matches.size} matching, ${others} with another version, ${lacking} without it, ` +
     `${unreported.length} not reported${examplesText(unreported)}`;
-  return { matches, summary, warning: epochWarning(query, installed) };
+  const warnings = [renameWarning(query, devices, reported), epochWarning(query, installed)];
+  const warning = warnings.filter((text) => text !== undefined).join(". Also, ");
+  return { matches, summary, warning: warning || undefined };
 }
 
 function isMatch({ bound }: PackageQuery, version: string): boolean {
   return bound === undefined || bound.signs.includes(Math.sign(compareDebianVersions(version, bound.version)));
 }
 
-function examplesText(ids: readonly string[]): string {
-  if (ids.length === 0) return "";
-  return ` (${ids.slice(0, NAMED_MAX).join(", ")}${ids.length > NAMED_MAX ? ", …" : ""})`;
+function examplesText(names: readonly string[]): string {
+  if (names.length === 0) return "";
+  return ` (${names.slice(0, NAMED_MAX).join(", ")}${names.length > NAMED_MAX ? ", …" : ""})`;
+}
+
+/**
+ * Warns if all reporting devices of an OS release lack the package. Distributions rename source packages between
+ * releases, so those devices may be affected too. {@link whyUnanswerable} covers a name that no device has.
+ */
+function renameWarning(
+  { name }: PackageQuery,
+  devices: readonly Device[],
+  reported: PackageVersions,
+): string | undefined {
+  const having = new Set<string>();
+  const lacking = new Set<string>();
+  for (const { metadata, status } of devices) {
+    const versions = reported.get(metadata.name);
+    if (versions === undefined || status?.os === undefined) continue;
+    const release = `${status.os.name} ${status.os.version}`.trim();
+    if (versions.length > 0) having.add(release);
+    else lacking.add(release);
+  }
+  const releases = [...lacking.difference(having)].sort();
+  if (releases.length === 0) return undefined;
+  return `all selected devices of ${counted(releases.length, "OS release")}${examplesText(releases)} lack ${name}; ` +
+    "its source package may have another name there";
 }
 
 /**

@@ -94,3 +94,24 @@ Deno.test("--package refuses a malformed query, a second query and a watch", asy
     assertEquals((await ask(fleet, query)).code, EXIT.usage, query);
   }
 });
+
+Deno.test("--package treats podman and libpod as one name", async () => {
+  const fleet = await shop({ a: "libpod=4.3.1+ds1-8", b: "podman=5.4.2+ds1-2", c: "libpod=" });
+  const { err, out } = await ask(fleet, "podman<5.4 -o name");
+  assertEquals(out, "device/a\n");
+  assertStringIncludes(err, "1 matching, 1 with another version, 0 without it, 4 not reported");
+  assertEquals((await ask(fleet, "libpod -o name")).out, "device/a\ndevice/b\n");
+});
+
+Deno.test("--package warns if all devices of an OS release lack a name that others have", async () => {
+  const fleet = await MemoryFleet.open();
+  for (const [id, version] of Object.entries({ a: "12", b: "12", c: "13", silent: "11" })) {
+    await fleet.device(id, [id], { ...sampleDeviceStatus(), os: { name: "debian", version, kernel: "6.1.0" } });
+  }
+  const lists = { a: "curl=7 gcc-12=12", b: "gcc-12=12", c: "curl=8 gcc-14=14" };
+  for (const [id, sources] of Object.entries(lists)) await reportPackages(fleet.bus, id, sources);
+  const warning = "warning: all selected devices of 1 OS release (debian 12) lack gcc-14;";
+  assertStringIncludes((await ask(fleet, "gcc-14<15")).err, warning);
+  assertStringIncludes((await ask(fleet, "gcc-14<15 --group a")).err, warning);
+  assertEquals((await ask(fleet, "curl<9")).err.match(/warning.*/), null);
+});
