@@ -132,7 +132,7 @@ export function protectedRemovals({ removed, installed, upgraded }: UpgradePlan)
 /** A kernel image, or the single kernel package of older Raspberry Pi OS releases. */
 const IMAGE = /^(?:linux-image-(?:unsigned-)?[0-9]+\.|raspberrypi-kernel$)/;
 /** Packages for one kernel release. Metapackages have no release in their name and do not match. */
-const OF_ONE_RELEASE = /^linux-(?:[a-z0-9.]+-)*?(?:image|headers|modules)-(?:[a-z0-9]+-)*?[0-9]+\.[0-9]/;
+const OF_ONE_RELEASE = /^linux-(?:[a-z0-9.]+-)*?(?:image|binary|base|headers|modules)-(?:[a-z0-9]+-)*?[0-9]+\.[0-9]/;
 
 interface InstalledKernels {
   /** Release of the running kernel. */

@@ -164,3 +164,12 @@ Deno.test("a kernel that stays keeps its extra modules, and the running and the 
   const allButFirstImage = [1, 2, 3, 4].flatMap(names).slice(1);
   assertEquals(removableKernels(kernels, allButFirstImage), names(3));
 });
+
+Deno.test("an old kernel goes with its linux-binary and linux-base packages, and the metapackages stay", () => {
+  const parts = ["base", "binary", "image", "modules"];
+  const names = (patch: number) => parts.map((part) => `linux-${part}-7.0.${patch}+deb14-amd64`);
+  const lines = [1, 2, 3].flatMap((patch) => names(patch).map((name) => `ii ${name} 7.0.${patch}-1`));
+  const listing = [...lines, "ii linux-base 4.15", "ii linux-base-amd64 7.0.1-1"].join("\n");
+  const all = [...[1, 2, 3].flatMap(names), "linux-base", "linux-base-amd64"];
+  assertEquals(removable("7.0.2+deb14-amd64", listing, all), names(1));
+});
