@@ -2,6 +2,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import type { UpgradePlan } from "../../../updater/system_upgrade/upgrade_plan.ts";
 import { packageManagerIn, runIn, testWithApt } from "./temporary_apt.ts";
 
 const RUNTIME = "harmony-fleet-runtime";
@@ -57,11 +58,11 @@ async function subscribedDisk(): Promise<MemoryFileSystem> {
   return disk;
 }
 
-/** The packages that a full and a partial upgrade would install, upgrade and remove. A foreign one is `NAME:ARCH`. */
-async function plansOn(system: System): Promise<string[][][]> {
+/** The plans of a full and a partial upgrade, on the system that `write` puts into a folder. */
+async function simulateBoth(write: (folder: string) => Promise<void>): Promise<UpgradePlan[]> {
   const folder = await Deno.makeTempDir({ prefix: "fleet-packages-" });
   try {
-    await writeSystem(folder, system);
+    await write(folder);
     const update = await runIn(folder, ["apt-get", "update"]);
     assert(update.succeeded, update.lines.join("\n"));
     const packages = packageManagerIn(folder, await subscribedDisk());
@@ -69,13 +70,20 @@ async function plansOn(system: System): Promise<string[][][]> {
     for (const isPartial of [false, true]) {
       const result = await packages.simulate(NEVER, { isPartial });
       assert(result.ok, JSON.stringify(result));
-      const { installed, upgraded, removed } = result.value.plan;
-      plans.push([installed, upgraded, removed].map((list) => list.map(({ name }) => name).sort()));
+      plans.push(result.value.plan);
     }
     return plans;
   } finally {
     await Deno.remove(folder, { recursive: true });
   }
+}
+
+/** The packages that a full and a partial upgrade would install, upgrade and remove. A foreign one is `NAME:ARCH`. */
+async function plansOn(system: System): Promise<string[][][]> {
+  const plans = await simulateBoth((folder) => writeSystem(folder, system));
+  return plans.map(({ installed, upgraded, removed }) =>
+    [installed, upgraded, removed].map((list) => list.map(({ name }) => name).sort())
+  );
 }
 
 for (const architecture of ["amd64", "arm64"]) {
@@ -101,4 +109,45 @@ testWithApt("an upgrade leaves out a package that apt knows by name, but cannot 
   assertEquals(await plansOn({ ...removed, names: [UPDATER] }), onlyUpdater);
   const preferences = `Package: ${RUNTIME}\nPin: version *\nPin-Priority: -1\n`;
   assertEquals(await plansOn({ architecture, preferences }), onlyUpdater);
+});
+
+/** The versions of the settings package on the device, in the fleet's repository and in another source. */
+interface SettingsVersions {
+  readonly installed?: string;
+  readonly fleet?: string;
+  readonly other?: string;
+  readonly selection?: "install" | "hold";
+}
+
+async function writeSettings(folder: string, versions: SettingsVersions): Promise<void> {
+  const { installed, fleet, other, selection = "install" } = versions;
+  const entry = (version: string | undefined, fields: string) =>
+    version === undefined ? "" : `Package: harmony-fleet-settings\nVersion: ${version}\nArchitecture: all\n${fields}\n`;
+  await writeSystem(folder, { architecture: "amd64" });
+  for (const name of ["fleet", "etc/apt/sources.list.d"]) await Deno.mkdir(`${folder}/${name}`);
+  const files = {
+    "status": entry(installed, `Status: ${selection} ok installed`),
+    "fleet/Packages": entry(fleet, "Filename: own.deb\nSize: 1"),
+    "repository/Packages": entry(other, "Filename: other.deb\nSize: 2"),
+    "etc/apt/sources.list.d/harmony-fleet.sources":
+      `Types: deb\nURIs: copy:${folder}/fleet\nSuites: ./\nTrusted: yes\n`,
+  };
+  for (const [name, text] of Object.entries(files)) await Deno.writeTextFile(`${folder}/${name}`, text);
+}
+
+testWithApt("an upgrade takes the settings package from the fleet's repository, and from no other", async () => {
+  const cases: [SettingsVersions, string[]][] = [
+    [{ fleet: "2" }, ["2"]],
+    [{ other: "9" }, []],
+    [{ fleet: "2", other: "9" }, ["2"]],
+    [{ installed: "1", fleet: "2" }, ["2"]],
+    [{ installed: "1", fleet: "2", other: "9" }, ["2"]],
+    [{ installed: "3", fleet: "2", other: "9" }, []],
+    [{ installed: "1", fleet: "2", selection: "hold" }, []],
+  ];
+  for (const [versions, expected] of cases) {
+    for (const { installed, upgraded } of await simulateBoth((folder) => writeSettings(folder, versions))) {
+      assertEquals([...installed, ...upgraded].map(({ to }) => to), expected, JSON.stringify(versions));
+    }
+  }
 });

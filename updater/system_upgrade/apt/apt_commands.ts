@@ -138,9 +138,11 @@ export function removeIndexFilesCommand(paths: readonly string[]): CommandWords 
 /**
  * Qualifies a package name with dpkg's native architecture, which can differ from the kernel's. In a flat repository,
  * apt also sees packages for foreign architectures, and an unqualified name could select one of them.
+ *
+ * @param request `NAME` or `NAME=VERSION`
  */
-function native(name: string): string {
-  return `${name}:native`;
+function native(request: string): string {
+  return request.replace(/^[^=]+/, "$&:native");
 }
 
 /** Prints the installed and the installable version of each package that apt knows. Needs no lock. */
@@ -148,11 +150,25 @@ export function policyCommand(names: readonly string[]): CommandWords {
   return ["apt-cache", "policy", ...names.map(native)];
 }
 
+/** The apt source file that `install.sh --apt-repository` writes, relative to `/etc/apt`. */
+export const FLEET_SOURCE = "sources.list.d/harmony-fleet.sources";
+
+/** Like {@link policyCommand}, as if the fleet's repository were the only source. Leaves apt's cache files alone. */
+export function fleetPolicyCommand(name: string): CommandWords {
+  const settings = [
+    `Dir::Etc::SourceList=${FLEET_SOURCE}`,
+    "Dir::Etc::SourceParts=/dev/null",
+    "Dir::Cache::pkgcache=",
+    "Dir::Cache::srcpkgcache=",
+  ];
+  return [...policyCommand([name]), ...settings.flatMap((setting) => ["-o", setting])];
+}
+
 /** Which packages an upgrade covers. Its simulation, its download and the upgrade itself must agree on that. */
 export interface PackageSelection {
   /** Whether to keep back every package whose upgrade would remove another. */
   readonly isPartial: boolean;
-  /** Additional packages to install. apt fails if any of them has no installation candidate. */
+  /** Additional packages to install, as `NAME` or `NAME=VERSION`. apt fails if it cannot install one of them. */
   readonly additions: readonly string[];
 }
 

@@ -45,6 +45,8 @@ import {
   configureCommand,
   dependencyCheckCommand,
   downloadCommand,
+  FLEET_SOURCE,
+  fleetPolicyCommand,
   indexFilesCommand,
   kernelsCommand,
   listArchivesCommand,
@@ -73,9 +75,10 @@ import {
   onlyHooksFailed,
 } from "./judge_failure.ts";
 import {
+  type PackagePolicy,
   parseArchives,
   parseAudit,
-  parseInstallable,
+  parsePolicies,
   parseSimulation,
   parseUnmet,
   type PlannedArchive,
@@ -104,8 +107,8 @@ interface AptPackageManagerOptions {
 const STATE_MODE = 0o700;
 /** apt's exit code for an error that it has reported. */
 const APT_FAILED = 100;
-/** The apt source file that `install.sh --apt-repository` writes. */
-const FLEET_SOURCE = "/etc/apt/sources.list.d/harmony-fleet.sources";
+/** The package in which a team publishes its own settings (docs/guides/settings.md). */
+const SETTINGS_PACKAGE = "harmony-fleet-settings";
 /** The Deno runtime, on a device whose programs are script builds rather than compiled. */
 const RUNTIME = "/usr/lib/harmony-fleet/deno";
 
@@ -195,15 +198,37 @@ export class AptPackageManager implements PackageManager {
    * so it leaves them to the first system upgrade.
    */
   async #select(signal: AbortSignal, { isPartial = false }: UpgradeScope = {}): Promise<PackageSelection> {
-    const { command, fs, log } = this.#options;
-    const exists = async (path: string) => await fs.stat(path) !== null;
-    if (!await exists(FLEET_SOURCE)) return { isPartial, additions: [] };
-    const names = ["harmony-fleet-updater"];
-    if (await exists(RUNTIME)) names.push("harmony-fleet-runtime");
-    const run = await command(policyCommand(names), APT_SIMULATE_TIMEOUT_MS, signal);
-    if (run.succeeded) return { isPartial, additions: parseInstallable(run.stdout) };
+    const exists = async (path: string) => await this.#options.fs.stat(path) !== null;
+    if (!await exists(`/etc/apt/${FLEET_SOURCE}`)) return { isPartial, additions: [] };
+    const programs = ["harmony-fleet-updater"];
+    if (await exists(RUNTIME)) programs.push("harmony-fleet-runtime");
+    const policies = await this.#policies(policyCommand([...programs, SETTINGS_PACKAGE]), signal);
+    const additions = programs.filter((name) => policies.get(name)?.isInstalled === false);
+    const settings = await this.#selectSettings(policies.get(SETTINGS_PACKAGE), signal);
+    return { isPartial, additions: [...additions, ...settings] };
+  }
+
+  /**
+   * Selects the version of the settings package that the fleet's repository offers. Every fleet uses the same name, so
+   * another source may have the settings of another fleet, under a higher version.
+   *
+   * @param overall What apt would choose from all sources
+   */
+  async #selectSettings(overall: PackagePolicy | undefined, signal: AbortSignal): Promise<string[]> {
+    if (overall === undefined) return [];
+    const own = (await this.#policies(fleetPolicyCommand(SETTINGS_PACKAGE), signal)).get(SETTINGS_PACKAGE);
+    if (own === undefined) return [];
+    // An ordinary upgrade is left to apt, because naming a held package would fail the whole upgrade.
+    if (own.isInstalled && own.candidate === overall.candidate) return [];
+    return [`${SETTINGS_PACKAGE}=${own.candidate}`];
+  }
+
+  async #policies(words: CommandWords, signal: AbortSignal): Promise<Map<string, PackagePolicy>> {
+    const { command, log } = this.#options;
+    const run = await command(words, APT_SIMULATE_TIMEOUT_MS, signal);
+    if (run.succeeded) return parsePolicies(run.stdout);
     log.warn("the fleet's packages are left to the next upgrade", { command: run.command, lines: run.lines.slice(-1) });
-    return { isPartial, additions: [] };
+    return new Map();
   }
 
   async simulate(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult<SimulatedUpgrade>> {

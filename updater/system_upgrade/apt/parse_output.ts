@@ -68,8 +68,19 @@ export function parseAudit(output: string): string[] {
   return [...new Set(lines.map((line) => packageName(PACKAGE.exec(line)?.[1] ?? "dpkg")))];
 }
 
-/** The packages in the output of `apt-cache policy` that are not installed, and have a version to install. */
-export function parseInstallable(stdout: string): string[] {
-  const entries = stdout.matchAll(/^(\S+):\n +Installed: \(none\)\n +Candidate: \d/gm);
-  return [...entries].map(([, name = ""]) => name);
+/** A package that is installed, or that apt could install. */
+export interface PackagePolicy {
+  readonly isInstalled: boolean;
+  /** The version that apt prefers, which may be the installed one. */
+  readonly candidate: string;
+}
+
+/** Parses `apt-cache policy`, by package name. Leaves out the packages that have no candidate. */
+export function parsePolicies(stdout: string): Map<string, PackagePolicy> {
+  const entries = stdout.matchAll(/^(\S+):\n +Installed: (\S+)\n +Candidate: (\d\S*)/gm);
+  return new Map(
+    entries.map((
+      [, name = "", installed, candidate = ""],
+    ) => [name, { isInstalled: installed !== "(none)", candidate }]),
+  );
 }
