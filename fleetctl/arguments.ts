@@ -14,6 +14,9 @@ import { KINDS, kindsText, namesOfKind } from "../fleet/kinds/registry.ts";
 import { nearestName } from "../lib/manifest/nearest_name.ts";
 import { shell } from "../lib/shell_command.ts";
 import { JSONPATH, jsonPrinter, OUTPUT_FORMATS, type OutputFormat } from "./render/output.ts";
+import { parseSpanSeconds } from "../lib/time_span.ts";
+
+export { parseSpanSeconds };
 
 /** Largest value of `fleetctl --timeout`, in s: an hour. */
 const COMMAND_TIMEOUT_MAX_S = 3_600;
@@ -92,15 +95,6 @@ export function parseTimeout(command: Command, value: string): number {
   if (seconds >= 1 && seconds <= COMMAND_TIMEOUT_MAX_S) return seconds;
   const expected = `Expected whole seconds from 1 to ${COMMAND_TIMEOUT_MAX_S}.`;
   command.error(`option '--timeout <seconds>' argument '${value}' is invalid. ${expected}`);
-}
-
-const UNITS_S: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3_600, d: 86_400 };
-
-/** Parses `90m`, `1h30m`, `2d` or plain seconds; null for anything else. */
-export function parseSpanSeconds(text: string): number | null {
-  if (!/^(?:\d{1,9}|(?:\d{1,9}[smhd])+)$/.test(text)) return null;
-  const parts = [...text.matchAll(/(\d+)(\D?)/g)];
-  return parts.reduce((sum, [, digits, unit = ""]) => sum + Number(digits) * (UNITS_S[unit] ?? 1), 0);
 }
 
 function parsePhase(value: string, phases: readonly string[]): string {

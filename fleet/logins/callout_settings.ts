@@ -11,6 +11,8 @@ import { natsSettings } from "../../lib/bus/nats_settings.ts";
 import { ZITADEL_DEVICE_ROLE, zitadelRolesClaim } from "../../lib/identity/identity_settings.ts";
 import { IDENTITY_TEXT_MAX_CHARS, identityWord, issuerUrl } from "../../lib/identity/issuer.ts";
 
+/** The NATS account that holds the buckets. */
+export const FLEET_ACCOUNT = "FLEET";
 /** The NATS account that devices use once they have logged in. */
 export const DEVICES_ACCOUNT = "DEVICES";
 /** A NATS account without any fleet data. A joining device connects to it to learn its id, or why it was refused. */

@@ -19,12 +19,12 @@ import {
   type SubjectPermissions,
   USER_INFO_SUBJECT,
 } from "../../contracts/subjects.ts";
-import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/logins/callout_settings.ts";
+import { DEVICES_ACCOUNT, FLEET_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/logins/callout_settings.ts";
 import { PROGRAM_INBOX_PREFIX } from "../../lib/bus/nats_settings.ts";
 import { kickSubject } from "../../lib/bus/admin/server_connections.ts";
 
 export const ACCOUNTS = {
-  fleet: "FLEET",
+  fleet: FLEET_ACCOUNT,
   devices: DEVICES_ACCOUNT,
   viewers: "VIEWERS",
   callout: "AUTH",

@@ -4,41 +4,13 @@
  * @module
  */
 import type { Command } from "commander";
-import { BUCKETS } from "../../../contracts/buckets.ts";
-import { decodeBytes } from "../../../contracts/core/codec.ts";
 import { defined } from "../../../contracts/core/defined.ts";
-import { isFleetError } from "../../../contracts/core/errors.ts";
-import { type ChangeAuthor, HISTORY_SCHEMA } from "../../../contracts/history/history_records.ts";
-import { CONTAINER_STOP_MAX_S } from "../../../contracts/core/limits.ts";
-import {
-  RESTART_ANSWER_MAX_BYTES,
-  RESTART_BEGINS_WITHIN_MS,
-  RESTART_SCHEMA,
-  restartAnswer,
-  restartKey,
-  type RestartRecord,
-  type RestartTarget,
-} from "../../../contracts/history/restart.ts";
-import { restartSubject } from "../../../contracts/subjects.ts";
-import { restartTargetText } from "../../../fleet/history/restarts.ts";
-import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
-import { NatsBucket } from "../../../lib/bus/buckets/kv_bucket.ts";
-import { shell } from "../../../lib/shell_command.ts";
+import type { RestartTarget } from "../../../contracts/history/restart.ts";
+import { requestRestart } from "../../../fleet/requests/device_restart.ts";
 import { parseResourceName } from "../../arguments.ts";
-import { DeviceRequests } from "../../connection/device_requests.ts";
-import { note, type Terminal, withProgress } from "../../render/terminal.ts";
+import { note, withProgress } from "../../render/terminal.ts";
 import type { CommandRunner } from "../../runner.ts";
 import { parseContainers } from "../device_lookup.ts";
-
-/** How long a device may need to create containers again, and to see whether they stay up, in ms. */
-const START_WAIT_MS = 30_000;
-/**
- * How long fleetctl waits for a restart, in ms, in addition to `--timeout`. The device needs time to begin the restart,
- * to stop a frozen container, and to start the container again.
- */
-const RESTART_WAIT_MS = RESTART_BEGINS_WITHIN_MS + CONTAINER_STOP_MAX_S * 1_000 + START_WAIT_MS;
-
-const PROBLEM_CODES = { NotFound: "E_NOT_FOUND", Busy: "E_STATE", Failed: "E_RESTART", Exited: "E_RESTART" } as const;
 
 const HELP = `
 The device must be online: it restarts the containers now or not at all. The restart does not
@@ -48,13 +20,6 @@ Examples:
   fleetctl restart device-1 web/nginx       one container, even if it is frozen
   fleetctl restart device-1 web             all containers of the deployment, except jobs that have ended
   fleetctl restart device-1 web --recreate  also get rid of a stale lock file or a runaway log`;
-
-interface Restart {
-  readonly deviceId: string;
-  readonly target: RestartTarget;
-  readonly author: ChangeAuthor;
-  readonly timeoutMs: number;
-}
 
 export function addRestart(root: Command, runner: CommandRunner): void {
   root.command("restart").description("restart a deployment's containers on one device")
@@ -66,92 +31,12 @@ export function addRestart(root: Command, runner: CommandRunner): void {
       runner.runOnServer((core, settings) => {
         const target = defined({ ...named, recreate });
         const { timeoutMs } = settings;
-        return restart({ deviceId, target, timeoutMs, author: runner.author(settings) }, core, runner.world.terminal);
+        const { terminal } = runner.world;
+        return requestRestart({ deviceId, target, timeoutMs, author: runner.author(settings) }, core, {
+          out: (text) => terminal.out(text),
+          note: (line) => note(terminal, line),
+          withProgress: (what, work) => withProgress(terminal, what, work),
+        });
       })
     );
-}
-
-async function restart({ author, deviceId, target, timeoutMs }: Restart, core: BusCore, terminal: Terminal) {
-  const what = `${restartTargetText(target)} on ${deviceId}`;
-  const requests = new DeviceRequests(core, deviceId, `restart ${what}`);
-  await requireRestarts(requests, target);
-  const id = crypto.randomUUID();
-  const at = new Date(await requests.brokerNowMs()).toISOString();
-  const record = (outcome: RestartRecord["outcome"], message?: string) =>
-    writeRecord(
-      defined({ schema: HISTORY_SCHEMA, id, deviceId, ...target, at, author, outcome, message }),
-      core,
-      terminal,
-    );
-  // Record the restart before sending the request, so that the history has it even after Ctrl-C or a lost connection.
-  await record("Unanswered");
-  const expiresAt = new Date(await requests.brokerNowMs() + RESTART_BEGINS_WITHIN_MS).toISOString();
-  const bytes = await withProgress(terminal, `restarting ${what}`, () =>
-    requests.send({
-      subject: restartSubject(deviceId),
-      body: { schema: RESTART_SCHEMA, ...target, expiresAt },
-      // Viewers can read the record, so its id must not give away the reply subject.
-      id: crypto.randomUUID(),
-      timeoutMs: RESTART_WAIT_MS + timeoutMs,
-      ifSilent: `it will not begin now, but may have done so: ${shell`fleetctl describe device ${deviceId}`}`,
-    }));
-  if (bytes === null) {
-    const message = "it is offline, or its agent is still starting";
-    await record("Refused", message);
-    throw requests.error("E_DEVICE_OFFLINE", message);
-  }
-  const { problem, restarted, waiting } = decodeBytes(restartAnswer, bytes, RESTART_ANSWER_MAX_BYTES);
-  if (problem === undefined) await record("Restarted");
-  else await record(PROBLEM_CODES[problem.reason] === "E_RESTART" ? "Failed" : "Refused", problem.message);
-  const done = target.recreate ? "recreated" : "restarted";
-  const lines = [
-    ...restarted.map((name) => `${target.deployment}/${name} ${done} on ${deviceId}\n`),
-    ...waiting.map((name) =>
-      `${target.deployment}/${name} stopped on ${deviceId}; it starts once its dependencies are ready\n`
-    ),
-  ];
-  await terminal.out(lines.join(""));
-  if (problem === undefined) return;
-  const advice = problem.reason === "Exited" ? `; ${adviceAfterExit(deviceId, target)}` : "";
-  throw requests.error(PROBLEM_CODES[problem.reason], problem.message + advice);
-}
-
-function adviceAfterExit(deviceId: string, target: RestartTarget): string {
-  if (target.recreate) {
-    const container = restartTargetText({ container: "CONTAINER", ...target });
-    return `its log may say why: ${shell`fleetctl logs ${deviceId} ${container}`}`;
-  }
-  const command = shell`fleetctl restart ${deviceId} ${restartTargetText(target)} --recreate`;
-  return `to start it without the files that it has left outside its volumes: ${command}`;
-}
-
-async function requireRestarts(requests: DeviceRequests, target: RestartTarget): Promise<void> {
-  const { agentVersion, recreate, restart } = await requests.info();
-  if (restart === undefined) {
-    throw requests.error("E_RESTART", `its agent ${agentVersion} is too old for that; upgrade it`);
-  }
-  if (!restart) {
-    throw requests.error("E_NOT_FOUND", "it runs no containers, because Podman is not enabled (install.sh --podman)");
-  }
-  if (target.recreate && !recreate) {
-    throw requests.error("E_RESTART", `its agent ${agentVersion} is too old for --recreate; upgrade it`);
-  }
-  await requests.requireReachable("E_RESTART");
-}
-
-/**
- * Writes a restart's record to the history. Only warns if the write fails, because a full history must not prevent the
- * restart of a frozen container.
- */
-async function writeRecord(record: RestartRecord, core: BusCore, terminal: Terminal): Promise<void> {
-  try {
-    await new NatsBucket(core, BUCKETS.taskHistory).put(
-      restartKey(record),
-      new TextEncoder().encode(JSON.stringify(record)),
-    );
-  } catch (error) {
-    if (!isFleetError(error)) throw error;
-    const missing = record.outcome === "Unanswered" ? "this request" : "how it ended";
-    await note(terminal, `warning: the history will not show ${missing}: ${error.message}`);
-  }
 }

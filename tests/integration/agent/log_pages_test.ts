@@ -7,7 +7,7 @@ import { LogService } from "../../../agent/logs/log_service.ts";
 import { decodeBytes } from "../../../contracts/core/codec.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { LOG_ANSWER_MAX_BYTES, type LogAnswer, logAnswer } from "../../../contracts/containers/logs.ts";
-import { type LogQuery, readLogPages } from "../../../fleetctl/connection/log_pages.ts";
+import { type LogQuery, readLogPages } from "../../../fleet/requests/log_pages.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { bytesOf } from "../../../testing/bytes.ts";

@@ -9,22 +9,38 @@ import { decodeBytes } from "../../contracts/core/codec.ts";
 import { type DeviceInfo, deviceInfo } from "../../contracts/devices/device.ts";
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { answerPrefix, ANSWERS_PROBE_SUBJECT, USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
-import { decodeHeartbeatTime } from "../../fleet/access/read_buckets.ts";
-import { CLOCK_STEP_KEY } from "../../fleet/liveness/clock_step.ts";
-import { hostNameHint } from "../../fleet/devices/search.ts";
-import { age } from "../../fleet/display/format.ts";
-import { getHeartbeat } from "../../fleet/access/heartbeat_copies.ts";
-import { staleAtMs } from "../../fleet/liveness/liveness.ts";
+import { decodeHeartbeatTime } from "../access/read_buckets.ts";
+import { CLOCK_STEP_KEY } from "../liveness/clock_step.ts";
+import { hostNameHint } from "../devices/search.ts";
+import { age } from "../display/format.ts";
+import { getHeartbeat } from "../access/heartbeat_copies.ts";
+import { staleAtMs } from "../liveness/liveness.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
 import { measureClockSkewMs } from "../../lib/bus/client/nats_bus.ts";
 import { ReadOnlyError, readOnlyUser } from "../../lib/bus/read_only.ts";
-import { ACCOUNTS } from "../nats/accounts.ts";
+import { FLEET_ACCOUNT } from "../logins/callout_settings.ts";
+import { type HelpDeskLink, requestAsHelpDesk } from "./help_desk_login.ts";
+
+/** The way to the devices: an administrator's connection, or a help desk's pair of connections. */
+export type DeviceLink = BusCore | HelpDeskLink;
+
+/** Where the result of a request is printed. */
+export interface RequestOutput {
+  out(text: string): Promise<void>;
+  /** Prints one line that is not part of the result, such as a warning. */
+  note(line: string): Promise<void>;
+}
+
+/** Returns the connection that sends a link's requests. */
+export function senderOf(link: DeviceLink): BusCore {
+  return "sender" in link ? link.sender : link;
+}
 
 interface DeviceRequest {
   readonly subject: string;
   readonly body: unknown;
-  /** The request's ID. It becomes the last part of the NATS subject on which the device replies. */
+  /** The last part of the NATS subject on which the device replies. A help desk uses one of its own tokens instead. */
   readonly id: string;
   readonly timeoutMs: number;
   /** What to tell the user if no answer comes. */
@@ -33,6 +49,8 @@ interface DeviceRequest {
 
 export class DeviceRequests {
   readonly #core: BusCore;
+  readonly #reader: BusCore;
+  readonly #helpDesk: HelpDeskLink | undefined;
   readonly #device: string;
   readonly #what: string;
 
@@ -41,8 +59,10 @@ export class DeviceRequests {
    *
    * @param what The action, for error messages. Completes "Cannot …"
    */
-  constructor(core: BusCore, device: string, what: string) {
-    this.#core = core;
+  constructor(link: DeviceLink, device: string, what: string) {
+    this.#core = senderOf(link);
+    this.#helpDesk = "sender" in link ? link : undefined;
+    this.#reader = this.#helpDesk?.reader ?? this.#core;
     this.#device = device;
     this.#what = what;
   }
@@ -59,7 +79,7 @@ export class DeviceRequests {
   async info(): Promise<DeviceInfo> {
     const viewer = readOnlyUser(this.#core.options.auth);
     if (viewer !== undefined) throw new ReadOnlyError(this.#what, viewer);
-    const entry = await new NatsBucket(this.#core, BUCKETS.deviceInfo).get(deviceKey(this.#device));
+    const entry = await new NatsBucket(this.#reader, BUCKETS.deviceInfo).get(deviceKey(this.#device));
     if (entry === null) {
       throw this.error("E_NOT_FOUND", `no agent has reported under this name${hostNameHint(this.#device)}`);
     }
@@ -77,7 +97,7 @@ export class DeviceRequests {
     }
     // The heartbeat is checked because NATS takes minutes to notice that a device has lost power. Until then, a request
     // to that device would just time out.
-    const heartbeats = new NatsBucket(this.#core, BUCKETS.deviceHeartbeat);
+    const heartbeats = new NatsBucket(this.#reader, BUCKETS.deviceHeartbeat);
     const heartbeat = await getHeartbeat(heartbeats, deviceKey(this.#device)).catch(ignoreNoResponder);
     // Without a heartbeat, assume that the device is reachable. A restart of NATS can erase the heartbeat of an online
     // device.
@@ -101,7 +121,7 @@ export class DeviceRequests {
     // The probe got no reply, so the server does not forward answers between NATS accounts. That is fine on a
     // development server, which has no separate accounts for the fleet and its devices.
     const user = await this.#core.apiCall(USER_INFO_SUBJECT, null, what).catch(ignoreNoResponder);
-    return (user?.data as { account?: string } | undefined)?.account !== ACCOUNTS.fleet;
+    return (user?.data as { account?: string } | undefined)?.account !== FLEET_ACCOUNT;
   }
 
   /**
@@ -112,8 +132,11 @@ export class DeviceRequests {
    */
   async send({ body, id, ifSilent, subject, timeoutMs }: DeviceRequest): Promise<Uint8Array | null> {
     const options = { timeout: timeoutMs, noMux: true, reply: `${answerPrefix(this.#device)}.${id}` };
-    const send = () => this.#core.connection.request(subject, JSON.stringify(body), options);
-    const message = await this.#core.call(this.#what, send).catch((error) => {
+    const data = JSON.stringify(body);
+    const answering = this.#helpDesk
+      ? requestAsHelpDesk(this.#helpDesk, { device: this.#device, subject, data, timeoutMs, what: this.#what })
+      : this.#core.call(this.#what, () => this.#core.connection.request(subject, data, options));
+    const message = await answering.catch((error) => {
       if (!isFleetError(error, "E_BUS_TIMEOUT")) return ignoreNoResponder(error);
       throw this.error("E_DEVICE_OFFLINE", `no answer in ${timeoutMs / 1_000} s; ${ifSilent}`);
     });

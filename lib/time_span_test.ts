@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { parseSpanSeconds } from "./arguments.ts";
+import { parseSpanSeconds } from "./time_span.ts";
 
 Deno.test({
   name: "parseSpanSeconds() parses durations and rejects anything else",

@@ -6,11 +6,10 @@
 import { decodeBytes } from "../../contracts/core/codec.ts";
 import { LOG_ANSWER_MAX_BYTES, type LogAnswer, logAnswer, type LogRequest } from "../../contracts/containers/logs.ts";
 import { logsSubject } from "../../contracts/subjects.ts";
-import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
-import { DeviceRequests } from "./device_requests.ts";
+import { type DeviceLink, DeviceRequests } from "./device_requests.ts";
 
-function requestsTo(core: BusCore, device: string): DeviceRequests {
-  return new DeviceRequests(core, device, `read the logs of ${device}`);
+function requestsTo(link: DeviceLink, device: string): DeviceRequests {
+  return new DeviceRequests(link, device, `read the logs of ${device}`);
 }
 
 /**
@@ -19,8 +18,8 @@ function requestsTo(core: BusCore, device: string): DeviceRequests {
  * @throws {FleetError} if the device's agent is too old or has logs switched off, or if the user's login or the NATS
  *   server does not allow the request
  */
-export async function requireLogs(core: BusCore, device: string, isForHost: boolean): Promise<void> {
-  const requests = requestsTo(core, device);
+export async function requireLogs(link: DeviceLink, device: string, isForHost: boolean): Promise<void> {
+  const requests = requestsTo(link, device);
   const { agentVersion, hostLogs, logs } = await requests.info();
   if (logs === undefined) {
     throw requests.error("E_LOGS", `its agent ${agentVersion} is too old to send them; upgrade it`);
@@ -39,13 +38,13 @@ export async function requireLogs(core: BusCore, device: string, isForHost: bool
  * @throws {FleetError} `E_DEVICE_OFFLINE`; `E_NOT_FOUND` or `E_LOGS` if the device refuses; `E_BUS_*`
  */
 export async function askForLogs(
-  core: BusCore,
+  link: DeviceLink,
   device: string,
   request: LogRequest,
   timeoutMs: number,
   id: string = crypto.randomUUID(),
 ): Promise<LogAnswer> {
-  const requests = requestsTo(core, device);
+  const requests = requestsTo(link, device);
   const ifSilent = "it is offline, or its link is slow: lower --tail or raise --timeout";
   const bytes = await requests.send({ subject: logsSubject(device), body: request, id, timeoutMs, ifSilent });
   if (bytes === null) throw requests.error("E_DEVICE_OFFLINE", "it is offline");
