@@ -13,6 +13,7 @@ type EngineErrorCode =
   | "E_ENGINE_NO_IMAGE"
   | "E_ENGINE_PULL"
   | "E_ENGINE_NAME_TAKEN"
+  | "E_ENGINE_ADDRESS_TAKEN"
   | "E_ENGINE_NO_SECRET"
   | "E_ENGINE_NO_HARDWARE"
   | "E_ENGINE_NO_CONTAINER"
@@ -119,6 +120,10 @@ export function refusalOf(what: string, status: number, text: string): FleetErro
   ) {
     return engineError("E_ENGINE_NAME_TAKEN", message);
   }
+  // The first wording is from the network backend netavark, and the second from its predecessor CNI.
+  if (/requested ip address \S{1,64} is (?:already allocated|not available)/i.test(text)) {
+    return engineError("E_ENGINE_ADDRESS_TAKEN", message);
+  }
   if (/no such image|image not known/i.test(text) || occursBefore(text, /unable to find /i, "image")) {
     return engineError("E_ENGINE_NO_IMAGE", message);
   }
@@ -149,6 +154,11 @@ export function isOtherRefusal(error: unknown): boolean {
 /** Whether Podman has refused a `net.*` setting, because the container would share the device's network. */
 export function isHostNetworkRefusal(error: unknown): boolean {
   return isFleetError(error, "E_ENGINE_REFUSED") && /Network Namespace set to host/i.test(error.message);
+}
+
+/** Whether Podman has refused a host name, because `containers.conf` gives every container the device's name. */
+export function isHostnameRefusal(error: unknown): boolean {
+  return isFleetError(error, "E_ENGINE_REFUSED") && /host UTS namespace/i.test(error.message);
 }
 
 /** Whether pasta, which connects the rootless containers of Podman 5, has found a published port taken. */

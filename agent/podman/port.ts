@@ -13,6 +13,7 @@
  * | `E_ENGINE_PULL` | environment | the pull failed, with the engine's message |
  * | `E_ENGINE_DISK_FULL` | environment | an image or container does not fit on the disk; a `DiskFullError` |
  * | `E_ENGINE_NAME_TAKEN` | policy | another container has the name |
+ * | `E_ENGINE_ADDRESS_TAKEN` | policy | another container runs with the static address |
  * | `E_ENGINE_NO_SECRET` | policy | a required secret is not on the device |
  * | `E_ENGINE_NO_HARDWARE` | policy | a required device node is not there |
  * | `E_ENGINE_NO_CONTAINER` | policy | the container does not exist |
@@ -93,10 +94,14 @@ export interface ContainerNetwork {
   readonly labels: Readonly<Record<string, string>>;
   /** The container's host names on the network. It is not a conflict if a stopped container has the same names. */
   readonly names: readonly string[];
+  /** The container's static IPv4 address. Without one, it gets another address at each start. */
+  readonly address?: string | undefined;
 }
 
 export interface ContainerSpec extends ContainerContent {
   readonly name: string;
+  /** The host name unless `hostname` is set. A container on the host's network has the device's name instead. */
+  readonly defaultHostname?: string;
   /** The network to join if the container sets `sharedNetwork`. A missing network is created. */
   readonly network?: ContainerNetwork;
   /**
@@ -143,6 +148,21 @@ export interface Networking {
   hasStaleGateway(id: string, name: string): Promise<boolean>;
 }
 
+/** The IPv4 addresses of containers on shared networks. */
+export interface Addresses {
+  /** Returns a network's subnet, such as `10.89.0.0/24`, if it has one. A missing network is created. */
+  subnetOf(network: ContainerNetwork): Promise<string | undefined>;
+  /** Returns a running container's address. Null if it is not on that network, and undefined if it does not run. */
+  addressOf(id: string, networkName: string): Promise<string | null | undefined>;
+  /**
+   * Gives a stopped container the static address and the names in `network`. If this is interrupted, the container may
+   * be left without the network until the next call.
+   *
+   * @returns false if the container runs, and was left alone
+   */
+  assign(id: string, network: ContainerNetwork): Promise<boolean>;
+}
+
 export type PullProgress = NonNullable<DeploymentStatus["containers"][number]["pull"]>;
 
 /**
@@ -170,6 +190,7 @@ export interface PullOptions {
 
 export interface ContainerEngine {
   readonly networking: Networking;
+  readonly addresses: Addresses;
   readonly secretStore: SecretStore;
   /** Where the engine keeps its files. Undefined until the engine has reported the folder. */
   readonly storageFolder: string | undefined;
@@ -245,7 +266,11 @@ export interface ContainerEngine {
    * nothing was created
    */
   create(spec: ContainerSpec): Promise<string>;
-  /** Starts a container, unless it is already running. */
+  /**
+   * Starts a container, unless it is already running.
+   *
+   * @throws {FleetError} `E_ENGINE_ADDRESS_TAKEN`
+   */
   start(id: string): Promise<void>;
   /** Resumes a paused container. Podman refuses to stop a container while it is paused. */
   unpause(id: string): Promise<void>;

@@ -12,6 +12,7 @@
  */
 import type { Decoder } from "../../contracts/core/codec.ts";
 import { containerContent } from "../../contracts/containers/container_content.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { canonicalDigest } from "../../contracts/core/digest.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { resourceName, uuid } from "../../contracts/core/formats.ts";
@@ -21,7 +22,7 @@ import {
   type RestartPolicy,
   type WorkloadContainer,
 } from "../../contracts/containers/podman_workload.ts";
-import type { ContainerNetwork, ContainerSpec } from "../podman/port.ts";
+import type { ContainerNetwork, ContainerSpec, EngineContainer } from "../podman/port.ts";
 
 export const LABELS = {
   device: `${OWN_LABEL_PREFIX}device-id`,
@@ -36,6 +37,18 @@ export const LABELS = {
  * containers in the right order. Its value is never empty, because the script would take that for a missing label.
  */
 const DEPENDS_ON_LABEL = `${OWN_LABEL_PREFIX}depends-on`;
+
+/** The labels that hold the {@link Identity} with which a container was created. */
+const HOSTNAME_LABEL = `${OWN_LABEL_PREFIX}default-hostname`;
+const ADDRESS_LABEL = `${OWN_LABEL_PREFIX}address`;
+
+/** What a container passes on to its replacement, besides its volumes. It is no part of the spec's digest. */
+export interface Identity {
+  /** The host name, unless the spec sets one. */
+  readonly hostname: string;
+  /** The address on the deployment's network. */
+  readonly address?: string | undefined;
+}
 
 /** The prefix of the labels that hold a hash of the container's spec. The algorithm's version follows: `spec-v1`. */
 const SPEC_LABEL_PREFIX = `${OWN_LABEL_PREFIX}spec-`;
@@ -141,14 +154,31 @@ export function matchesSpec(owner: Ownership, digests: Readonly<Record<string, s
   return owner.specs[shared] === digests[shared];
 }
 
-export function containerSpec(container: WorkloadContainer, owner: Ownership, name: string): ContainerSpec {
+/** Reads the identity with which a container was created. Older agents set none, so Podman named it after its ID. */
+export function labelledIdentity({ id, labels }: EngineContainer): Identity {
+  return defined({ hostname: labels[HOSTNAME_LABEL] ?? id.slice(0, 12), address: labels[ADDRESS_LABEL] });
+}
+
+/** Whether a container was created with `name` in its `dependsOn`. */
+export function isDependantOf(name: string, { labels }: EngineContainer): boolean {
+  return labels[DEPENDS_ON_LABEL]?.split(",").includes(name) ?? false;
+}
+
+export function containerSpec(
+  container: WorkloadContainer,
+  owner: Ownership,
+  name: string,
+  identity?: Identity,
+): ContainerSpec {
   const dependencies = container.dependsOn?.map(({ name }) => name).join(",") || "-";
+  const identityLabels = defined({ [HOSTNAME_LABEL]: identity?.hostname, [ADDRESS_LABEL]: identity?.address });
   return {
     ...containerContent(container),
     name,
-    labels: { ...container.labels, ...labelsOf(owner), [DEPENDS_ON_LABEL]: dependencies },
+    labels: { ...container.labels, ...labelsOf(owner), ...identityLabels, [DEPENDS_ON_LABEL]: dependencies },
     restartPolicy: enginePolicyOf(container),
-    ...container.sharedNetwork && { network: networkOf(container, owner) },
+    ...identity && { defaultHostname: identity.hostname },
+    ...container.sharedNetwork && { network: networkOf(container, owner, identity) },
   };
 }
 
@@ -165,11 +195,17 @@ export function enginePolicyOf({ dependsOn = [], restartPolicy = "always" }: Wor
  * The deployment's shared network, with the container's DNS names on it. The names resolve whenever the container runs,
  * whatever its name in Podman.
  */
-function networkOf({ aliases = [], hostname, name }: WorkloadContainer, owner: Ownership): ContainerNetwork {
+export function networkOf(container: WorkloadContainer, owner: Ownership, identity?: Identity): ContainerNetwork {
+  const { aliases = [], hostname = identity?.hostname, name } = container;
   const { deployment, deploymentId, deviceId } = owner;
   return {
-    name: `fleet-${deploymentId}`,
+    name: networkName(owner),
     labels: { [LABELS.device]: deviceId, [LABELS.deploymentId]: deploymentId, [LABELS.deployment]: deployment },
     names: [...new Set([name, hostname ?? name, ...aliases].map((one) => one.toLowerCase()))],
+    ...defined({ address: identity?.address }),
   };
+}
+
+export function networkName({ deploymentId }: Ownership): string {
+  return `fleet-${deploymentId}`;
 }

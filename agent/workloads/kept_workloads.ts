@@ -5,6 +5,7 @@
  * - a failed change is retried early, and a recent change cannot be rolled back;
  * - some images are never pruned;
  * - an anonymous volume that is not attached to a container is forgotten, and stays on the disk;
+ * - a container that is missing at that moment may come back with another address and host name;
  * - a finished one-off job runs again if the agent had removed its damaged container;
  * - a container that a shutdown stopped can be mistaken for a finished job.
  *
@@ -106,6 +107,18 @@ export type KeptVolume = Decoded<typeof keptVolume>;
  * The maximum number of remembered volumes. Podman needs a lock for each volume, and has this many locks by default.
  */
 export const KEPT_VOLUMES_MAX = 2_048;
+
+/** The default host name and the address of a container, remembered so that its replacement inherits them. */
+export const keptIdentity = object({
+  deployment: resourceName,
+  container: containerName,
+  hostname: text({ what: "a host name", maxChars: 64 }),
+  address: optional(text({ what: "an IPv4 address", maxChars: 15 })),
+});
+export type KeptIdentity = Decoded<typeof keptIdentity>;
+
+/** The maximum number of remembered identities: those of a full device, and as many of containers that have left. */
+export const KEPT_IDENTITIES_MAX = 2 * DEVICE_CONTAINERS_MAX;
 
 /**
  * The exit status of a container that a power failure has damaged. The agent removes damaged containers, so without
@@ -276,6 +289,7 @@ export const keptWorkloads = object({
   images: list(fetchedImage, FETCHED_IMAGES_MAX),
   unfitImages: optional(list(unfitImage, DEVICE_CONTAINERS_MAX)),
   volumes: optional(list(keptVolume, KEPT_VOLUMES_MAX)),
+  identities: optional(list(keptIdentity, KEPT_IDENTITIES_MAX)),
   endedJobs: optional(list(endedJob, DEVICE_CONTAINERS_MAX)),
   deployments: optional(deploymentRecords),
   restarts: optional(list(keptRestarts, DEVICE_CONTAINERS_MAX)),

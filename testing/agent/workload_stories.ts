@@ -97,6 +97,7 @@ export function reboot(world: WorkloadWorld): void {
   world.forsake();
   world.engine.powerCut();
   world.engine.boot();
+  world.bootId += "+";
   world.desiredState = NO_DESIRED_STATE;
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { dirname } from "node:path";
-import type { ContainerSpec, EngineContainer } from "../../agent/podman/port.ts";
+import type { ContainerNetwork, ContainerSpec, EngineContainer } from "../../agent/podman/port.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import type { FakeEngine } from "./fake_engine.ts";
 
@@ -60,12 +60,21 @@ async function pull(engine: FakeEngine, image: string): Promise<Response> {
   return new Response(`${JSON.stringify(said)}\n`);
 }
 
+interface SentNetwork {
+  readonly aliases?: readonly string[];
+  readonly static_ips?: readonly string[];
+}
+
+function networkOf(name: string, sent: SentNetwork = {}): ContainerNetwork {
+  return { name, labels: {}, names: sent.aliases ?? [], address: sent.static_ips?.[0] };
+}
+
 /** The parts of a create request that the fake engine uses. */
 function specOf({ healthconfig, secret_env: variables = {}, secrets = [], volumes = [], ...spec }: SentSpec) {
   const files = secrets.map(({ Source }) => ({ name: Source, env: "" }));
   return {
     ...spec,
-    ...Object.keys(spec.Networks ?? {}).map((name) => ({ network: { name, labels: {}, names: [] } }))[0],
+    ...Object.entries(spec.Networks ?? {}).map(([name, sent]) => ({ network: networkOf(name, sent) }))[0],
     volumes: volumes.filter(({ IsAnonymous }) => !IsAnonymous)
       .map(({ Dest, Name }) => ({ type: "named", source: Name, target: Dest, readOnly: false }) as const),
     inheritedVolumes: volumes.filter(({ IsAnonymous }) => IsAnonymous)
@@ -84,7 +93,7 @@ function specOf({ healthconfig, secret_env: variables = {}, secrets = [], volume
 }
 
 type SentSpec = Omit<ContainerSpec, "healthCheck" | "secrets" | "volumes"> & {
-  readonly Networks?: Readonly<Record<string, unknown>>;
+  readonly Networks?: Readonly<Record<string, SentNetwork>>;
   readonly healthconfig?: { readonly Test: readonly string[]; readonly StartPeriod?: number };
   readonly secret_env?: Readonly<Record<string, string>>;
   readonly secrets?: readonly { readonly Source: string }[];
@@ -109,12 +118,14 @@ async function inspect(engine: FakeEngine, nameOrId: string, logFileOf: LogFileO
   if (isDamaged) return Response.json({ message }, { status: 500 });
   const { exitCode, labels, name, restarts = 0, startedAtS = 0, state } = engine.all.find((one) => one.id === id) ?? {};
   const logFile = logFileOf(id);
+  const joined = engine.addresses.joined.get(id);
   return Response.json({
     Id: id,
     Name: name,
     StaticDir: `${dirname(logFile)}/overlay-containers/${id}/userdata`,
     Config: { Labels: labels, Healthcheck: { StartPeriod: (engine.specOf(id).healthCheck?.startPeriodS ?? 0) * 1e9 } },
     Mounts: volumes.map(({ name, target }) => ({ Name: name, Destination: target })),
+    NetworkSettings: { Networks: joined && { [joined.name]: { IPAddress: engine.addresses.leaseOf(id) ?? "" } } },
     RestartCount: restarts,
     State: { Status: state, ExitCode: exitCode, StartedAt: new Date(startedAtS * 1_000).toISOString() },
     HostConfig: { RestartPolicy: { Name: "" }, LogConfig: { Type: "k8s-file", Path: logFile } },
@@ -130,9 +141,19 @@ async function secret({ secretStore }: FakeEngine, name: string, request: Reques
   return new Response(null, { status: name === "create" ? 200 : 204 });
 }
 
-/** Answers `prune`, `create`, or whether the network of that name exists. */
-async function network({ networking }: FakeEngine, name: string, request: Request): Promise<Response> {
-  if (name === "prune") {
+/** Answers `prune`, `create`, or an action on the network of that name: `json`, `connect`, `disconnect` or `exists`. */
+async function network(
+  { addresses, networking }: FakeEngine,
+  name: string,
+  action: string,
+  request: Request,
+): Promise<Response> {
+  if (action === "json") return Response.json({ subnets: [{ subnet: await addresses.subnetOf(networkOf(name)) }] });
+  if (action === "connect") {
+    const sent = await request.json();
+    await addresses.assign(sent.container, networkOf(name, sent));
+  } else if (action === "disconnect") addresses.joined.delete((await request.json()).container);
+  else if (name === "prune") {
     await networking.prune(labelsOf(new URL(request.url).searchParams.get("filters")) as Record<string, string>);
   } else if (name === "create") networking.ensure(await request.json());
   else return new Response(null, { status: networking.networks.has(name) ? 204 : 404 });
@@ -148,7 +169,7 @@ async function answer(engine: FakeEngine, request: Request, logFileOf: LogFileOf
   // A file system in memory takes no time to sync.
   if (kind === "info") return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "overlay" } });
   if (kind === "secrets") return await secret(engine, name, request);
-  if (kind === "networks") return await network(engine, name, request);
+  if (kind === "networks") return await network(engine, name, action, request);
   if (kind === "volumes" && request.method === "DELETE") {
     if (!engine.volumes.has(name)) return new Response(null, { status: 404 });
     return new Response(null, { status: await engine.removeVolume(name) ? 204 : 409 });

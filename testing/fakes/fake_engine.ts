@@ -16,6 +16,7 @@ import type {
 } from "../../agent/podman/port.ts";
 import { engineReference, mountedVolumes } from "../../agent/podman/containers/spec_generator.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
+import { FakeAddresses } from "./fake_addresses.ts";
 import { FakeNetworking } from "./fake_networking.ts";
 
 interface Made {
@@ -63,6 +64,10 @@ export class FakeEngine implements ContainerEngine {
   /** The password that every pull needs, if any. */
   password: string | undefined;
   readonly networking = new FakeNetworking(() => [...this.#containers.values()].map(({ spec }) => spec.network?.name));
+  readonly addresses = new FakeAddresses(
+    (id) => this.#containers.get(id)?.container.phase === "running",
+    (network) => this.networking.ensure(network),
+  );
   readonly volumes = new Map<string, "named" | "anonymous">();
   /** The paths of each image's `VOLUME`s. By default an image of a registry has `/anonymous`. */
   readonly declared = new Map<string, readonly string[]>();
@@ -239,7 +244,7 @@ export class FakeEngine implements ContainerEngine {
       );
       const volumes = mountedVolumes({ ...spec, inheritedVolumes }, declared);
       this.#containers.set(id, { spec, container, volumes, version: this.installedVersion });
-      if (spec.network !== undefined) this.networking.ensure(spec.network);
+      this.#join(id, spec);
       for (const { source, type } of spec.volumes) if (type === "named") this.volumes.set(source, "named");
       for (const { name } of volumes) this.volumes.set(name, "anonymous");
       return id;
@@ -255,6 +260,8 @@ export class FakeEngine implements ContainerEngine {
       if (problem !== undefined) throw engineError("E_ENGINE_REFUSED", `Cannot start ${container.name}: ${problem}`);
       if (container.phase !== "running") {
         this.#requireHardware(spec, "start");
+        const conflict = this.addresses.conflictOf(id);
+        if (conflict) throw engineError("E_ENGINE_ADDRESS_TAKEN", `Cannot start ${container.name}: ${conflict}`);
         const health = spec.healthCheck === undefined ? null : "starting";
         this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), health, restarts: 0 });
       }
@@ -295,6 +302,7 @@ export class FakeEngine implements ContainerEngine {
         throw engineError("E_ENGINE_REFUSED", `Cannot remove ${made.container.name}: it is running`);
       }
       this.#containers.delete(id);
+      this.addresses.joined.delete(id);
       this.free += this.written.get(id) ?? 0;
       for (const { name } of made.volumes ?? []) if (withVolumes) this.#removeUnused(name);
     });
@@ -403,6 +411,7 @@ export class FakeEngine implements ContainerEngine {
 
   /** What a power cut leaves: nothing runs, no end was written down, and the restart counts are gone. */
   powerCut(): void {
+    this.addresses.powerCut();
     for (const { container } of this.#containers.values()) {
       if (container.phase === "running") this.#put(container.id, { phase: "exited", state: "exited", exitedAtS: 0 });
       this.#put(container.id, { restarts: 0 });
@@ -413,7 +422,7 @@ export class FakeEngine implements ContainerEngine {
   boot(): void {
     for (const [id, { container, isDamaged, spec }] of this.#containers) {
       if (spec.restartPolicy !== "always" || container.phase === "running" || isDamaged) continue;
-      if (this.broken.has(spec.name) || this.#portProblem(id) !== undefined) continue;
+      if (this.broken.has(spec.name) || this.#portProblem(id) || this.addresses.conflictOf(id)) continue;
       const health = spec.healthCheck === undefined ? null : "starting";
       this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), health });
     }
@@ -462,7 +471,14 @@ export class FakeEngine implements ContainerEngine {
     this.#containers.set(container.id, { spec, container });
     this.#ids = Math.max(this.#ids, Number.parseInt(container.id, 16));
     this.#nowS = Math.max(this.#nowS, container.startedAtS, container.exitedAtS);
-    if (spec.network !== undefined) this.networking.ensure(spec.network);
+    this.#join(container.id, spec);
+    this.addresses.started(container.id);
+  }
+
+  #join(id: string, { network }: ContainerSpec): void {
+    if (network === undefined) return;
+    this.networking.ensure(network);
+    this.addresses.joined.set(id, network);
   }
 
   #portProblem(id: string): string | undefined {
@@ -489,6 +505,7 @@ export class FakeEngine implements ContainerEngine {
     if (made === undefined) return;
     if (change.startedAtS !== undefined) {
       this.networking.started(id);
+      this.addresses.started(id);
       made.lostPaths = [];
     }
     const { restarts, ...container } = { ...made.container, ...change };

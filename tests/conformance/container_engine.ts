@@ -39,6 +39,8 @@ export interface EngineWorld {
   readonly secret: (name: string, value: string) => Promise<void>;
   /** Names of all volumes. */
   readonly volumes: () => Promise<string[]>;
+  /** Whether containers may run on a bridge. They may not if that would change the network of the test's machine. */
+  readonly hasBridges?: boolean;
   /** Names of all networks. */
   readonly networks: () => Promise<string[]>;
   readonly close: () => Promise<void>;
@@ -395,6 +397,32 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
         await engine.remove(id);
       }
       assertEquals([await survives({ [LABEL]: "theirs" }), await survives(labels)], [true, false]);
+    },
+  },
+  {
+    name: "a container's address changes at each start until it is made static, and two cannot run with one address",
+    async run(world) {
+      const { engine, engine: { addresses } } = world;
+      const network = { name: "fleet-addresses", labels: {}, names: ["db"] };
+      const subnet = await addresses.subnetOf(network) ?? "";
+      const at = (host: number) => ({ ...network, address: subnet.replace("0/24", String(host)) });
+      const old = await engine.create(spec(world, "old", { sharedNetwork: true, network }));
+      const next = await engine.create(spec(world, "next", { sharedNetwork: true, network: at(2) }));
+      assertEquals([subnet.endsWith(".0/24"), await addresses.addressOf(old, network.name)], [true, undefined]);
+      if (!world.hasBridges) return;
+      const assertRestartsAt = async (id: string, host: number) => {
+        await engine.stop(id);
+        await engine.start(id);
+        assertEquals(await addresses.addressOf(id, network.name), at(host).address);
+      };
+      for (const host of [2, 3]) await assertRestartsAt(old, host);
+      assertEquals([await addresses.assign(old, at(2)), await addresses.addressOf(old, "other")], [false, null]);
+      await engine.stop(old);
+      assert(await addresses.assign(old, at(2)));
+      for (const host of [2, 2]) await assertRestartsAt(old, host);
+      await assertCode(() => engine.start(next), "E_ENGINE_ADDRESS_TAKEN");
+      assert(await addresses.assign(next, at(254)));
+      await assertRestartsAt(next, 254);
     },
   },
   {

@@ -26,6 +26,7 @@ function fakeWorld(engine = new FakeEngine()): EngineWorld {
     check: ({ id }) => Promise.resolve(engine.check(id)),
     secret: (name) => Promise.resolve(void engine.secrets.add(name)),
     volumes: () => Promise.resolve([...engine.volumes.keys()]),
+    hasBridges: true,
     networks: () => Promise.resolve([...engine.networking.networks.keys()]),
     close: () => Promise.resolve(),
   };

@@ -8,7 +8,7 @@ import type { ContentVolume } from "../../../contracts/containers/container_cont
 import { SECRET_MODE_DEFAULT, STOP_SIGNALS } from "../../../contracts/containers/container_settings.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { mountRecordText, MOUNTS_ANNOTATION } from "../volumes/mount_points.ts";
-import type { AnonymousVolume, ContainerSpec } from "../port.ts";
+import type { AnonymousVolume, ContainerNetwork, ContainerSpec } from "../port.ts";
 
 function mountOptions({ readOnly }: ContentVolume): string[] {
   return [readOnly ? "ro" : "rw"];
@@ -95,11 +95,16 @@ export function specGenerator(
   };
 }
 
+/** A container's settings on one network, in the format of Podman's API. */
+export function networkOptions({ address, names }: ContainerNetwork): Record<string, unknown> {
+  return defined({ aliases: names, static_ips: address && [address] });
+}
+
 function networkOf({ extraHosts, hostname, network, networkMode, sysctls }: ContainerSpec): Record<string, unknown> {
   const nsmode = network === undefined ? networkMode : "bridge";
   return defined({
     netns: nsmode && { nsmode },
-    Networks: network && { [network.name]: { aliases: network.names } },
+    Networks: network && { [network.name]: networkOptions(network) },
     hostname,
     hostadd: extraHosts?.map(({ address, name }) => `${name}:${address}`),
     sysctl: sysctls,

@@ -17,6 +17,7 @@ import { isFull, readDiskSpace } from "../disk/disk_space.ts";
 import {
   engineError,
   ignoreRefusal,
+  isHostnameRefusal,
   isHostNetworkRefusal,
   isOtherRefusal,
   isPortTakenForPasta,
@@ -49,6 +50,7 @@ import {
   readVersions,
 } from "../api/podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS } from "../api/podman_http.ts";
+import { PodmanAddresses } from "../network/podman_addresses.ts";
 import { PodmanNetworking } from "../network/podman_networking.ts";
 import { pullImage } from "../pull/podman_pull.ts";
 import { PodmanSecrets } from "../containers/podman_secrets.ts";
@@ -64,6 +66,7 @@ import type {
   AnonymousVolume,
   ContainerDetails,
   ContainerEngine,
+  ContainerNetwork,
   ContainerSpec,
   EngineContainer,
   OnPulled,
@@ -132,6 +135,7 @@ interface PodmanEngineOptions {
 export class PodmanEngine implements ContainerEngine {
   readonly secretStore: PodmanSecrets;
   readonly networking: PodmanNetworking;
+  readonly addresses: PodmanAddresses;
   readonly #api: PodmanApi;
   readonly #volumes: PodmanVolumes;
   readonly #logLimit: LogLimit;
@@ -167,6 +171,7 @@ export class PodmanEngine implements ContainerEngine {
     this.#machineRoot = options.machineRoot ?? "";
     const editor = new FileEditor(this.#api, this.#machineRoot);
     this.networking = new PodmanNetworking(this.#api, this.#machineRoot, editor);
+    this.addresses = new PodmanAddresses(this.#api, (one) => this.#ensureNetwork(one), (step) => this.withRoom(step));
     this.#volumes = new PodmanVolumes(this.#api, editor, this.#machineRoot);
     this.#logLimit = new LogLimit({
       api: this.#api,
@@ -468,14 +473,18 @@ export class PodmanEngine implements ContainerEngine {
     const versions = await readVersions(this.#api);
     const labels = { ...given.labels, [VERSION_LABEL]: versions.Version };
     const spec = await this.networking.adaptSpec({ ...given, labels }, versions);
-    // Sync a new network to disk. Otherwise a power cut could lose the network, and the container would never start.
-    if (spec.network !== undefined && await this.networking.ensure(spec.network)) await this.#trySync();
+    if (spec.network !== undefined) await this.#ensureNetwork(spec.network);
     const send = (sent: ContainerSpec) =>
       this.#files.lend(sent, (files) => {
         const body = specGenerator(sent, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {}), files);
         return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
       });
-    const answer = await send(await this.networking.withLowPorts(spec, versions)).catch((error) => {
+    const withLowPorts = await this.networking.withLowPorts(spec, versions);
+    const hostname = spec.hostname ?? (spec.networkMode === "host" ? undefined : spec.defaultHostname);
+    const answer = await send({ ...withLowPorts, ...defined({ hostname }) }).catch((error) => {
+      if (!isHostnameRefusal(error)) throw error;
+      return send(withLowPorts);
+    }).catch((error) => {
       // `withLowPorts` adds a sysctl that lets any user listen on ports below 1024. Podman refuses the sysctl on the
       // host network, so retry without it. The agent cannot know the network in advance: `containers.conf` can make the
       // host network the default, and Podman's API does not report that.
@@ -486,6 +495,11 @@ export class PodmanEngine implements ContainerEngine {
     this.#unstarted.add(Id);
     await this.#trySync();
     return Id;
+  }
+
+  async #ensureNetwork(network: ContainerNetwork): Promise<void> {
+    // Sync a new network to disk. Otherwise a power cut could lose the network, and its containers would never start.
+    if (await this.networking.ensure(network)) await this.#trySync();
   }
 
   async start(id: string): Promise<void> {

@@ -1,4 +1,5 @@
 import { assertEquals, assertRejects } from "@std/assert";
+import { containerContent } from "../../../contracts/containers/container_content.ts";
 import { inTempDir } from "../../../testing/temp_files.ts";
 import { PodmanEngine } from "./podman_engine.ts";
 
@@ -93,4 +94,27 @@ Deno.test("a stop that Podman answers with an error succeeds only if the contain
     await assertRejects(() => engine.stop("a"), Error, "keeps restarting");
     State.Status = "exited";
     await engine.stop("a");
+  }));
+
+Deno.test("the default host name yields to the spec's own, and to the device's where Podman uses that", () =>
+  inTempDir(async (folder) => {
+    const path = `${folder}/podman.sock`;
+    let sharesHostname = false;
+    await using _server = Deno.serve({ path, onListen() {} }, async (request) => {
+      if (request.url.endsWith("/info")) {
+        return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "" } });
+      }
+      if (!request.url.endsWith("/create")) return Response.json({ Version: "5.4.2" });
+      const { hostname } = await request.json();
+      const message = "cannot set hostname when running in the host UTS namespace: invalid configuration";
+      if (hostname && sharesHostname) return Response.json({ message }, { status: 500 });
+      return Response.json({ Id: hostname ?? "device" }, { status: 201 });
+    });
+    const spec = { ...containerContent({ name: "app", image: "app:1" }), name: "app", defaultHostname: "default" };
+    const engine = new PodmanEngine(path);
+    assertEquals(await engine.create(spec), "default");
+    assertEquals(await engine.create({ ...spec, hostname: "own" }), "own");
+    assertEquals(await engine.create({ ...spec, networkMode: "host" }), "device");
+    sharesHostname = true;
+    assertEquals(await engine.create(spec), "device");
   }));

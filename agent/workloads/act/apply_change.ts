@@ -27,6 +27,7 @@ import {
   fetchImages,
   outcomeOf,
   runForSlot,
+  startContainer,
   StepFailure,
   WORKLOAD_SETTLE_MS,
 } from "./apply_steps.ts";
@@ -282,18 +283,18 @@ async function areProven(
   undone: AbortSignal,
   options: ChangeOptions,
 ): Promise<boolean> {
-  const { clock, engine, onProgress, provenMs } = options;
+  const { clock, onProgress, provenMs } = options;
   const signal = AbortSignal.any([options.cancelled, options.signal]);
   const runs = new Map<Incoming, Run>();
   let due = [...created].filter(([{ started, wanted }]) => started !== undefined || !wanted.dependsOn?.length);
   let lastStartMs = clock.monotonicMs();
   let failure: StepFailure | undefined;
   while (true) {
-    for (const [{ key, started }, id] of due) {
+    for (const [slot, id] of due) {
       if (undone.aborted) return false;
       onProgress();
       try {
-        if (started === undefined) await runForSlot(key, () => callEngine("start", () => engine.start(id)));
+        if (slot.started === undefined) await runForSlot(slot.key, () => startContainer(slot, id, options));
       } catch (error) {
         if (!(error instanceof StepFailure) || !mayMigrate(change)) throw error;
         failure ??= error;

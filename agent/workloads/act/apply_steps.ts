@@ -14,6 +14,7 @@ import type { ContainerEngine, EngineContainer } from "../../podman/port.ts";
 import { containerSpec } from "../container_labels.ts";
 import type { ImagePuller } from "../images/image_puller.ts";
 import type { MutationGate } from "../mutation_gate.ts";
+import type { ContainerIdentities } from "../observe/container_identities.ts";
 import type { ContainerSurvey } from "../observe/container_survey.ts";
 import type { Problem } from "../plan/plan_containers.ts";
 import type { SlotPlan, Step } from "../plan/plan_slots.ts";
@@ -37,6 +38,7 @@ export interface ApplyOptions {
   readonly engine: ContainerEngine;
   readonly exposedBinds: ExposedBinds;
   readonly gate: Pick<MutationGate, "run">;
+  readonly identities: Pick<ContainerIdentities, "create" | "isMisplaced" | "start">;
   readonly puller: ImagePuller;
   readonly secrets: Pick<DeliveredSecrets, "provide">;
   readonly survey: Pick<ContainerSurvey, "recordCreation" | "recordRefusedRemoval" | "volumesOf">;
@@ -131,7 +133,7 @@ async function fetchImage(slot: SlotPlan, step: Extract<Step, { kind: "pull" }>,
   try {
     return isThere = await callEngine("pull", () => isImageThere(slot, step, options));
   } finally {
-    if (!isThere && step.meanwhile !== null) await serveMeanwhile(step.meanwhile, options);
+    if (!isThere && step.meanwhile !== null) await serveMeanwhile(slot, step.meanwhile, options);
   }
 }
 
@@ -168,9 +170,9 @@ async function isImageThere(
 }
 
 /** Starts a container whose image is damaged, so that it can serve while the image is downloaded again. */
-async function serveMeanwhile(id: string, { engine, gate }: ApplyOptions): Promise<void> {
+async function serveMeanwhile(slot: SlotPlan, id: string, options: ApplyOptions): Promise<void> {
   try {
-    await gate.run(() => callEngine("start", () => engine.start(id)));
+    await options.gate.run(() => startContainer(slot, id, options));
   } catch (error) {
     // A failed start is ignored, because its cause may be the damaged image, which is about to be repaired.
     if (!(error instanceof StepFailure)) throw error;
@@ -196,7 +198,7 @@ async function mutate(
     case "rename":
       return await callEngine("rename", () => engine.rename(step.id, step.name));
     case "start":
-      return await callEngine("start", () => engine.start(requirePlanned(step.id ?? created.id)));
+      return await startContainer(slot, requirePlanned(step.id ?? created.id), options);
     case "stop":
       return await callEngine("stop", () => engine.stop(step.id));
     case "remove":
@@ -260,25 +262,34 @@ function requirePlanned<T>(value: T | null | undefined): T {
 export async function createContainer(
   { imageId, owner, wanted }: SlotPlan,
   name: string,
-  { engine, exposedBinds, onProgress, secrets, survey }: ApplyOptions,
+  { engine, exposedBinds, identities, onProgress, secrets, survey }: ApplyOptions,
 ): Promise<string> {
   for (const { source, type } of wanted?.volumes ?? []) {
     const exposed = type === "bind" ? await exposedBinds(source) : undefined;
     if (exposed === undefined) continue;
     throw new StepFailure({ reason: "InvalidWorkload", error: `volume ${exposureText(source, exposed)}` });
   }
-  await callEngine("create", () => secrets.provide(requirePlanned(wanted)));
-  const spec = containerSpec(requirePlanned(wanted), owner, name);
-  const create = (image: string) => engine.create({ ...spec, image, inheritedVolumes: survey.volumesOf(owner) });
+  const container = requirePlanned(wanted);
+  await callEngine("create", () => secrets.provide(container));
+  const create = (image: string) =>
+    identities.create(owner, container, (identity) => {
+      const spec = containerSpec(container, owner, name, identity);
+      return engine.create({ ...spec, image, inheritedVolumes: survey.volumesOf(owner) });
+    });
   const id = await callEngine("create", () =>
-    create(imageId ?? spec.image).catch((error) => {
+    create(imageId ?? container.image).catch((error) => {
       // Someone has removed the image that the container ran before, so the container is created from its tag instead.
       if (imageId === undefined || !isFleetError(error, "E_ENGINE_NO_IMAGE")) throw error;
-      return create(spec.image);
+      return create(container.image);
     }));
   onProgress();
   await survey.recordCreation(owner, id);
   return id;
+}
+
+/** Starts a container at its address. @throws {StepFailure} */
+export async function startContainer(slot: SlotPlan, id: string, { identities }: ApplyOptions): Promise<void> {
+  await callEngine("start", () => identities.start(slot, id));
 }
 
 const REASONS = {

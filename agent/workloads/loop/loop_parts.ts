@@ -23,6 +23,7 @@ import { PullReports } from "../images/pull_reports.ts";
 import type { KeptWorkloadsStore } from "../kept_workloads.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import { AnonymousVolumes } from "../observe/anonymous_volumes.ts";
+import { ContainerIdentities } from "../observe/container_identities.ts";
 import { ContainerSurvey } from "../observe/container_survey.ts";
 import { InterruptedRuns } from "../observe/interrupted_runs.ts";
 import { PodmanOutage } from "../observe/podman_outage.ts";
@@ -30,6 +31,7 @@ import { RestartCounts } from "../observe/restart_counts.ts";
 import { CrashLoops } from "../remedies/crash_loops.ts";
 import { FullLayers } from "../remedies/full_layers.ts";
 import { LateDns } from "../remedies/late_dns.ts";
+import { MisplacedContainers } from "../remedies/misplaced_containers.ts";
 import { OutdatedContainers } from "../remedies/outdated_containers.ts";
 import { RequestedRestarts } from "../remedies/requested_restarts.ts";
 import { Comebacks } from "../report/comebacks.ts";
@@ -94,8 +96,9 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   const interrupted = new InterruptedRuns(bootId);
   const volumes = new AnonymousVolumes(engine, clock, options.log);
   const survey = new ContainerSurvey(engine, deviceId, volumes);
+  const identities = new ContainerIdentities(options);
   const restarts = new RestartCounts(clock);
-  const observing = { outage, interrupted, volumes, survey, restarts };
+  const observing = { outage, interrupted, volumes, survey, identities, restarts };
 
   const secrets = new DeliveredSecrets(options);
   const pullReports = new PullReports(clock, wake);
@@ -119,8 +122,9 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   const remedies = {
     requestedRestarts,
     fullLayers: new FullLayers({ changes, images, restarter: requestedRestarts }),
-    crashLoops: new CrashLoops(options, restarts),
-    lateDns: new LateDns(options, restarts, changes),
+    crashLoops: new CrashLoops({ ...options, identities }, restarts),
+    lateDns: new LateDns({ ...options, identities }, restarts, changes),
+    misplaced: new MisplacedContainers({ ...options, identities, onRestart, restarts }),
     outdated: new OutdatedContainers(clock, upkeepAttempts, requestedRestarts),
   };
 

@@ -145,22 +145,27 @@ async function steerPulls(plan: PassPlan, parts: LoopParts): Promise<void> {
 }
 
 /**
- * Starts the countdown to deleting the volumes of removed deployments. Also forgets finished jobs that are no longer in
- * the plan.
+ * Starts the countdown to deleting the volumes of removed deployments. Also forgets the finished jobs and the addresses
+ * that are no longer in the plan.
  */
-function releaseUnwanted(plan: PassPlan, { survey, volumes }: LoopParts): void {
+function releaseUnwanted(plan: PassPlan, { changes, identities, survey, volumes }: LoopParts): void {
   if (plan.isAllKnown) volumes.follow(plan.desired.entries);
-  if (plan.mayPrune) survey.keepOnly([...plan.upkeep, ...plan.changes.flatMap(({ slots }) => slots)]);
+  if (!plan.mayPrune) return;
+  const planned = [...plan.upkeep, ...plan.changes.flatMap(({ slots }) => slots)];
+  survey.keepOnly(planned);
+  identities.keepOnly(planned, changes.records.values());
 }
 
 /**
  * Restarts containers that already match their spec, if they misbehave or a user has requested a restart. Stops after
- * the first check that acts on a container. User requests are checked first, because they expire if they wait too long.
+ * the first check that acts on a container. User requests are checked early, because they expire if they wait too long.
  *
  * @returns whether a container may have changed
  */
 async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
-  const { crashLoops, lateDns, outdated, requestedRestarts } = parts;
+  const { crashLoops, lateDns, misplaced, outdated, requestedRestarts } = parts;
+  // Addresses come first. Otherwise a restarted client could look up an address that is about to change.
+  if (await misplaced.tend(plan.upkeep)) return true;
   if (await requestedRestarts.tend(plan.upkeep, parts)) return true;
   if (await crashLoops.tend(plan.upkeep)) return true;
   if (await lateDns.tend(plan.containers)) return true;

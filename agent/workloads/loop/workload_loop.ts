@@ -148,12 +148,13 @@ export class WorkloadLoop {
   }
 
   #restore(kept: KeptWorkloads): void {
-    const { changes, images, interrupted, restarts, survey, volumes } = this.#parts;
+    const { changes, identities, images, interrupted, restarts, survey, volumes } = this.#parts;
     this.#keptRestarts = kept.restarts ?? [];
     restarts.restore(this.#keptRestarts);
     changes.restore(kept);
     images.restore(kept.images, kept.unfitImages ?? []);
     volumes.restore(kept.volumes ?? []);
+    identities.restore(kept.identities ?? []);
     survey.restore(kept.endedJobs ?? []);
     interrupted.restore(kept);
   }
@@ -182,6 +183,7 @@ export class WorkloadLoop {
   #collectStateToSave(): KeptWorkloads {
     const { changes, images: { images, unfitImages }, interrupted, survey: { endedJobs } } = this.#parts;
     const volumes = this.#parts.volumes.kept;
+    const identities = this.#parts.identities.kept;
     return {
       schema: KEPT_WORKLOADS_SCHEMA,
       images,
@@ -189,6 +191,7 @@ export class WorkloadLoop {
       ...interrupted.kept,
       ...unfitImages.length > 0 && { unfitImages },
       ...volumes.length > 0 && { volumes },
+      ...identities.length > 0 && { identities },
       ...endedJobs.length > 0 && { endedJobs },
       ...this.#keptRestarts.length > 0 && { restarts: this.#keptRestarts },
     };

@@ -14,6 +14,7 @@ import {
   createContainer,
   isDiskFull,
   largeLayerBytes,
+  startContainer,
   StepFailure,
 } from "../act/apply_steps.ts";
 import { podmanName } from "../container_labels.ts";
@@ -62,7 +63,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
   for (const one of containersWithoutProblem()) {
     await attempt(one, async () => {
       const id = recreates ? await createContainer(one.slot, podmanName(one.slot.owner), options) : one.container.id;
-      if (!one.waits) await options.engine.start(id);
+      if (!one.waits) await startContainer(one.slot, id, options);
       started.set(id, one);
     });
   }

@@ -15,11 +15,13 @@ import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import type { MutationGate } from "../mutation_gate.ts";
+import type { ContainerIdentities } from "../observe/container_identities.ts";
 import type { ContainerBackoff, RestartCounts } from "../observe/restart_counts.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 
 interface CrashLoopsOptions {
-  readonly engine: Pick<ContainerEngine, "isDiskFull" | "start" | "stop">;
+  readonly engine: Pick<ContainerEngine, "isDiskFull" | "stop">;
+  readonly identities: Pick<ContainerIdentities, "start">;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly gate: MutationGate;
   readonly log: Logger;
@@ -65,13 +67,13 @@ export class CrashLoops {
   }
 
   async #backOff(slot: SlotPlan, { backoffMs, id, isLooping }: ContainerBackoff): Promise<boolean> {
-    const { engine, gate, log, onProgress } = this.#options;
+    const { engine, gate, identities, log, onProgress } = this.#options;
     const { key, owner: { container, deployment }, wanted } = slot;
     onProgress();
     try {
       const { admitted } = await gate.run(async () => {
         await engine.stop(id, wanted?.restartPolicy === "on-failure" || wanted?.restartPolicy === "no");
-        if (!isLooping) await engine.start(id);
+        if (!isLooping) await identities.start(slot, id);
       });
       const message = isLooping ? "container keeps crashing, backing off" : "unhealthy container restarted";
       if (admitted) log.state(`restarts ${key}`, message, { deployment, container, backoffMs }, "warn");

@@ -20,6 +20,7 @@ import type { Blockers } from "../../reporting/heartbeat.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import { ownershipOf } from "../container_labels.ts";
 import type { MutationGate } from "../mutation_gate.ts";
+import type { ContainerIdentities } from "../observe/container_identities.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
 import { belongsTo, containerOf, type Owned, runOf } from "../plan/deployment_record.ts";
 import { isAwaitedJob } from "../plan/plan_slots.ts";
@@ -37,9 +38,10 @@ const REPORTED_FAILURES_MIN = 2;
 
 interface LateDnsOptions {
   readonly deviceId: string;
-  readonly engine: Pick<ContainerEngine, "isDiskFull" | "networking" | "start" | "stop">;
+  readonly engine: Pick<ContainerEngine, "isDiskFull" | "networking" | "stop">;
   readonly blockers: Pick<Blockers, "set">;
   readonly gate: MutationGate;
+  readonly identities: Pick<ContainerIdentities, "start">;
   readonly clock: Clock;
   readonly log: Logger;
   readonly onProgress: () => void;
@@ -205,7 +207,7 @@ export class LateDns {
    * agent's reconcile loop to start.
    */
   async #restart(late: readonly Serving[]): Promise<void> {
-    const { engine, log, onProgress } = this.#options;
+    const { engine, identities, log, onProgress } = this.#options;
     const containers = late.map(({ container }) => container.name).join(" ");
     log.info("restarting containers that started before the device had a name server", { containers });
     for (const { container, owner, wanted } of late) {
@@ -216,9 +218,9 @@ export class LateDns {
       if (wanted.restartPolicy === "on-failure") await this.#changes.noteStop(owner.deploymentId, [container]);
     }
     await Promise.allSettled(late.map(({ container }) => engine.stop(container.id)));
-    for (const { container } of late.filter(({ wanted }) => !wanted.dependsOn?.length)) {
+    for (const one of late.filter(({ wanted }) => !wanted.dependsOn?.length)) {
       onProgress();
-      await engine.start(container.id).catch(() => {});
+      await identities.start(one, one.container.id).catch(() => {});
     }
   }
 }

@@ -75,6 +75,7 @@ const podmanEngine: Scenario = {
             await askPodman(device, `POST /libpod/secrets/create?name=${name}`, "/root/secret");
           },
           volumes: () => volumes(lab),
+          hasBridges: true,
           networks: () => networkNames(device),
           close: () => Promise.resolve(),
         };
