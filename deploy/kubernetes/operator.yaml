@@ -1,3 +1,6 @@
+# Two versions of the operator must not run side by side, so scale this Deployment to 0 before you change its image:
+# docs/guides/upgrading.md. The strategy is not Recreate, because server-side apply cannot set that on an existing
+# Deployment.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -282,6 +282,35 @@ test("a second fleet, from the base for OKD, leaves the first one its permission
   assertStringIncludes(JSON.stringify(policy.spec.egress), '"port":5353');
 });
 
+test("the components install on either base, with the operator's image, security context and egress", async (server) => {
+  for (const namespace of ["kubernetes", "openshift"]) {
+    const overlay = await Deno.makeTempDir({ dir: server.directory });
+    const kustomization = {
+      namespace,
+      resources: [relative(overlay, join(BASE, "..", namespace))],
+      components: ["callout", "dashboard", "scraping"].map((name) => relative(overlay, join(BASE, "components", name))),
+      images: [{ name: "registry.example/fleet-operator", newTag: "1.4.0" }],
+    };
+    await Deno.writeTextFile(join(overlay, "kustomization.yaml"), JSON.stringify(kustomization));
+    // A pod that breaks the restricted security standard would cause a warning.
+    await kubectl(server, "apply", "-k", overlay);
+    const sharedFields = async (name: string) => {
+      const { spec } = await server.must("GET", `/apis/apps/v1/namespaces/${namespace}/deployments/${name}`);
+      const policy = await server.must(
+        "GET",
+        `/apis/networking.k8s.io/v1/namespaces/${namespace}/networkpolicies/${name}`,
+      );
+      return [spec.template.spec.containers[0].image, spec.template.spec.securityContext, policy.spec.egress];
+    };
+    for (const name of ["fleet-callout", "fleet-dashboard"]) {
+      assertEquals(await sharedFields(name), await sharedFields("fleet-operator"));
+    }
+    await untilStatus(server, 200, "GET", pathOf("Device", namespace), undefined, {
+      "impersonate-user": `system:serviceaccount:${namespace}:fleet-dashboard`,
+    });
+  }
+});
+
 test("an editor cannot forge a status, and a viewer cannot write", async (server) => {
   const roles = { "fleet-editor": ["create", "update", "patch", "delete"], "fleet-viewer": [] };
   for (const [name, writes] of Object.entries(roles)) {
