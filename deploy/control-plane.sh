@@ -32,6 +32,7 @@ control_install() {
   choose_backup_dir
   choose_form fleetctl "$LIBRARY/fleetctl" "$root$LIBRARY/fleetctl"
   stage_control_programs
+  [ -z "$restore_from" ] || verify_archives
   choose_nats
   # A fleet with passwords may stay on a server that is too old for a callout.
   is_too_old_for_callout || init_options=$(printf '%s\n' "$init_options" --join-tokens)
@@ -52,11 +53,12 @@ control_install() {
   sed -n '/ is up to date$/d; /^fleetctl: restart the services /d; s/^fleetctl: /Note: /p' "$work/output" |
     while IFS= read -r init_line; do say "$init_line"; done
   put_control_programs
-  services='fleet-nats fleet-operator'
-  if has_callout; then services='fleet-nats fleet-callout fleet-operator'; fi
-  # The page has no login, so it runs only where someone has copied its unit.
-  [ ! -f "$root$UNITS/fleet-dashboard.service" ] || services="$services fleet-dashboard"
+  choose_services
   for service in $services; do put_service "$service"; done
+  # A disabled operator gets its new files, but is restarted only if someone has started it.
+  if [ "$operator_off" = disabled ] && is_stopped fleet-operator.service; then
+    services=$(printf '%s' "$services" | sed 's/ fleet-operator//')
+  fi
   put_directory "$STATE/nats-1" 700 fleet-nats:fleet-nats
   [ -z "$restore_from" ] || restore_data
   if may_start; then start_services "$services"; fi
@@ -64,12 +66,36 @@ control_install() {
   if [ "$backup_dir" = none ]; then remove_backup_timer; else put_backup_timer; fi
   if [ "$changes" = 0 ]; then say 'Nothing to change'; else say "$changes changes"; fi
   note_backups
+  [ -z "$operator_off" ] || say "Note: fleet-operator is $operator_off on this server, and stays so; the fleet needs an operator elsewhere"
   [ -z "$join_group" ] || [ "$dry" = no ] || write_join_file
+  if may_start; then wait_for_control_plane; fi
+  record_last_backup
   may_start || return 0
-  wait_for_control_plane
   [ -z "$restore_from" ] || note_restore
   [ -z "$join_group" ] || write_join_file
 }
+
+# Sets services, and sets operator_off to "masked" or "disabled" if someone has turned this server's operator off.
+choose_services() {
+  operator_off=''
+  if is_masked fleet-operator; then
+    operator_off=masked
+  elif is_disabled fleet-operator && ! marked enable-fleet-operator; then
+    operator_off=disabled
+  else
+    # If this run ends before it enables the operator, the next run must not mistake that for someone's choice.
+    if [ -n "$restore_from" ] || ! starts_at_boot fleet-operator; then mark enable-fleet-operator; fi
+  fi
+  services=fleet-nats
+  if has_callout; then services="$services fleet-callout"; fi
+  [ "$operator_off" = masked ] || services="$services fleet-operator"
+  # The page has no login, so it runs only where someone has copied its unit.
+  [ ! -f "$root$UNITS/fleet-dashboard.service" ] || services="$services fleet-dashboard"
+}
+
+is_masked() { readlink -- "$root$UNITS/$1.service" "$root/run/systemd/system/$1.service" | grep -qx /dev/null; }
+is_disabled() { [ -f "$root$UNITS/$1.service" ] && ! starts_at_boot "$1"; }
+starts_at_boot() { [ -L "$root$UNITS/multi-user.target.wants/$1.service" ]; }
 
 is_too_old_for_callout() { matches "$nats_version" 'nats-server: v2\.10\.[0-3]([^0-9].*)?'; }
 has_callout() { [ -f "$keys/callout/callout.json" ] || grep -q callout.json "$work/init"; }
@@ -185,8 +211,10 @@ put_service() {
 
 # set_start_at_boot enable|disable SERVICE
 set_start_at_boot() {
+  [ "$2" != fleet-operator ] || [ -z "$operator_off" ] || return 0
   systemctl "$1" --quiet "$2.service"
   flush "$root$UNITS/multi-user.target.wants"
+  [ "$1" = disable ] || unmark "enable-$2"
 }
 
 # start_services NAMES: restarts only those whose files have changed since their last start, because restarting NATS
@@ -218,7 +246,9 @@ control_plane_works() {
   "$root$FLEETCTL" nats check --dir "$root$CONFIG" >"$work/output" 2>&1 || grep -q '^tls://.*: no differences$' "$work/output" ||
     return 1
   websocket_problem=$(sed -n '/: no differences$/d; /^wss:/p' "$work/output" | printable)
-  env -i "$root$FLEETCTL" --config "$root$CONFIG/dashboard/fleetctl.json" get releases >"$work/output" 2>&1 || return 1
+  # Only an operator creates the buckets, and the operators elsewhere may not be running yet.
+  [ -n "$operator_off" ] ||
+    env -i "$root$FLEETCTL" --config "$root$CONFIG/dashboard/fleetctl.json" get releases >"$work/output" 2>&1 || return 1
   for service in $services; do
     say "$service is not running" >"$work/output"
     is_active "$service.service" || return 1
@@ -249,6 +279,12 @@ wait_for_control_plane() {
   fi
 }
 
+# as_admin ARGUMENTS: runs fleetctl with the first administrator's login, and saves what it prints in $work/output.
+as_admin() {
+  for admin_config in "$root$CONFIG"/admins/*/fleetctl.json; do break; done
+  env -i "$root$FLEETCTL" --config "$admin_config" "$@" </dev/null >"$work/output" 2>&1
+}
+
 # Writes join.json into the current directory. An existing file stays, so that a repeated run creates no second token.
 write_join_file() {
   if [ -e join.json ]; then
@@ -256,18 +292,21 @@ write_join_file() {
   elif [ "$dry" = yes ]; then
     changed 'write join.json'
   else
-    set -- "$root$CONFIG"/admins/*/fleetctl.json
-    env -i "$root$FLEETCTL" --config "$1" token create --dir "$root$CONFIG" --group "$join_group" --uses "${join_uses:-1}" \
-      </dev/null >"$work/output" 2>&1 || die "the control plane is ready, but join.json was not written: $(init_failure)"
+    as_admin token create --dir "$root$CONFIG" --group "$join_group" --uses "${join_uses:-1}" ||
+      die "the control plane is ready, but join.json was not written: $(init_failure)"
     say "$(cat "$work/output")"
   fi
 }
 
 # ---- Daily backups ----
 
+# Sets backup_dir, and backup_mount to the remembered mount point of that folder. --backup-dir forgets the mount point.
 choose_backup_dir() {
-  [ -n "$backup_dir" ] || [ ! -f "$keys/backup.env" ] ||
-    backup_dir=$(sed -n 's/^BACKUP_DIR=//p' "$keys/backup.env" | tr -d '"\r')
+  backup_mount=''
+  if [ -z "$backup_dir" ] && [ -f "$keys/backup.env" ]; then
+    backup_dir=$(backup_setting BACKUP_DIR)
+    backup_mount=$(backup_setting BACKUP_MOUNT)
+  fi
   backup_dir=${backup_dir:-$DEFAULT_BACKUP_DIR}
   case $backup_dir/ in
     "$CONFIG"/* | "$STATE"/* | /usr/* | /boot/*) usage_error "--backup-dir: must not be in $CONFIG, $STATE, /usr or /boot" ;;
@@ -275,15 +314,32 @@ choose_backup_dir() {
   esac
 }
 
+backup_setting() { sed -n "s/^$1=//p" "$keys/backup.env" | tr -d '"\r'; }
+
+# Prints the mount point of the backup folder, which need not exist yet. Prints nothing for the system's own disk.
+find_backup_mount() {
+  mount_path=$backup_dir
+  until [ -d "$root$mount_path/." ]; do mount_path=${mount_path%/*}; done
+  mount_path=$(findmnt --noheadings --list --output TARGET --target "$root$mount_path/." | tail -n 1)
+  # A separate /var is no choice of a backup disk, and a server that replaces this one need not have it.
+  [ "$backup_dir:$mount_path" != "$DEFAULT_BACKUP_DIR:$root/var" ] || return 0
+  case $mount_path in "$root"/?*) printf '%s' "${mount_path#"$root"}" ;; esac
+}
+
+is_backup_mount_missing() { [ -n "$backup_mount" ] && ! mountpoint -q "$root$backup_mount/."; }
+
 remember_backup_dir() {
-  printf 'BACKUP_DIR="%s"\n' "$backup_dir" >"$work/backup.env"
+  [ "$backup_dir" = none ] || [ -n "$backup_mount" ] || backup_mount=$(find_backup_mount)
+  printf 'BACKUP_DIR="%s"\nBACKUP_MOUNT="%s"\n' "$backup_dir" "$backup_mount" >"$work/backup.env"
   put_file "$work/backup.env" "$BACKUP_SETTINGS" 640 root:root ''
 }
 
 put_backup_timer() {
   # An existing folder may be shared, so it keeps its mode. Each backup in it admits only root.
-  put_parent "${backup_dir%/*}/"
-  [ -d "$root$backup_dir" ] || put_directory "$backup_dir" 700 root:root
+  if [ ! -d "$root$backup_dir" ] && ! is_backup_mount_missing; then
+    put_parent "${backup_dir%/*}/"
+    put_directory "$backup_dir" 700 root:root
+  fi
   [ -f "$root$BACKUP_STAMP" ] || put_file /dev/null "$BACKUP_STAMP" 644 root:root ''
   for unit in fleet-backup.service fleet-backup.timer; do put_release "systemd/$unit" "$UNITS/$unit" 644 reload; done
   put_parent "$UNITS/timers.target.wants"
@@ -302,9 +358,18 @@ remove_backup_timer() {
   [ "$dry" = yes ] || systemctl daemon-reload
 }
 
+# Tells operators on other machines when the last backup was taken, or that backups are off.
+record_last_backup() {
+  [ "$dry" = no ] && is_active fleet-nats.service || return 0
+  as_admin nats __record-backup "$root$BACKUP_STAMP" ||
+    warn "operators on other machines may misjudge the age of the last backup until you run this again: $(init_failure)"
+}
+
 note_backups() {
   if [ "$backup_dir" = none ]; then
     say 'Note: daily backups are OFF; --backup-dir DIR turns them on'
+  elif is_backup_mount_missing; then
+    say "Note: daily backups to $backup_dir FAIL until $backup_mount is mounted; mount it, or choose a folder with --backup-dir DIR"
   else
     say "Note: daily backups go to $backup_dir. Copy that folder off this machine, and keep it secret: it has the keys"
   fi
@@ -343,6 +408,11 @@ open_backup() {
   keys=$root$CONFIG
 }
 
+verify_archives() {
+  FLEET_DENO=$(current_deno) "$fleetctl_now" nats __verify-archives "$restore_from" </dev/null >"$work/output" 2>&1 ||
+    die "$(init_failure)"
+}
+
 restore_keys() {
   [ "$keys" = "$root$CONFIG" ] || changed "restore $CONFIG from $restore_from"
   [ "$dry" = no ] || return 0
@@ -368,7 +438,11 @@ restore_data() {
   say 'Note: the services do not start at boot until this installer has finished'
   start_services fleet-nats
   wait_until nats_answers
-  with_progress 'restoring the data' run_restore || die "$(init_failure)"
+  if ! with_progress 'restoring the data' as_admin nats restore "$restore_from"; then
+    ! has_foreign_buckets ||
+      die 'cannot restore: an operator on another machine has connected to this server; stop all operators and dashboards (on Kubernetes, scale them to 0), and run this again'
+    die "$(init_failure)"
+  fi
   cp -- "$work/output" "$work/restored"
   # Devices with a password may have connected already. They report their state when NATS starts again.
   systemctl stop fleet-nats.service
@@ -386,14 +460,19 @@ set_data_aside() {
 # `fleetctl nats check` would need the callout. fleetctl exits with 4 if a server has data, and with 5 if none answers.
 nats_answers() {
   answer_code=0
-  run_restore --dry-run || answer_code=$?
+  as_admin nats restore "$restore_from" --dry-run || answer_code=$?
+  # If the data is on this very server, waiting for DNS would not help.
+  ! has_foreign_buckets || return 0
   [ "$answer_code" != 4 ] || say "the server's name still leads to another server, which has data" >"$work/output"
   [ "$answer_code" != 4 ] && [ "$answer_code" != 5 ]
 }
 
-run_restore() {
-  for admin_config in "$root$CONFIG"/admins/*/fleetctl.json; do :; done
-  env -i "$root$FLEETCTL" --config "$admin_config" nats restore "$restore_from" "$@" </dev/null >"$work/output" 2>&1
+# Whether this server has buckets that the restore has not made. NATS has started empty, and a restore sets its hold
+# before it creates any bucket.
+has_foreign_buckets() {
+  streams=$root$STATE/nats-1/jetstream/FLEET/streams
+  set -- "$streams"/KV_*
+  [ -e "$1" ] && [ ! -e "$streams/FLEET_RESTORE_HOLD" ]
 }
 
 note_restore() {

@@ -13,6 +13,7 @@ import { errorText, FleetError, isFleetError } from "../../contracts/core/errors
 import { instant, sha256Hex, shortText } from "../../contracts/core/formats.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/resources/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
+import { BACKUP_RECORD_KEY, writeBackupRecord } from "../../fleet/access/backup_record.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
 import {
   CALLOUT_HEARTBEAT_KEY,
@@ -76,7 +77,7 @@ export async function requireWholeData(core: BusCore, what: string): Promise<voi
 interface BackupSteps {
   readonly onBucket: OnBucket;
   /** Called before each write to an archive. It throws to end the backup if there is no room for `bytes` more bytes. */
-  readonly beforeWrite: (bytes: number) => void;
+  readonly beforeWrite: (bytes: number) => Promise<void>;
   readonly saveKeys: () => Promise<void>;
 }
 
@@ -108,10 +109,10 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
       join(folder.path, archiveName(name)),
       { mode: 0o600 },
       (file) =>
-        readArchive(core, streamName(name), (chunk) => {
-          beforeWrite(chunk.length);
+        readArchive(core, streamName(name), async (chunk) => {
+          await beforeWrite(chunk.length);
           hash.update(chunk);
-          return file.write(chunk);
+          return await file.write(chunk);
         }),
     );
     // The list of deleted revisions is left out, because it could make the restore request too large for NATS. The
@@ -240,6 +241,10 @@ export async function restore(
   } else if (revoked.length > 0) {
     await warn(`this backup forgets all revocations; revoke again: ${revoked.map(({ name }) => name).join(" ")}`);
   }
+  // The record is about the old server's backup timer. If this server has a timer, that timer writes a new record.
+  await writeBackupRecord(new NatsBus(core), null).catch((error) =>
+    warn(`'fleetctl status' may report the old server's last backup: ${errorText(error)}`)
+  );
   await setRestoreHold(core, "restored", replicas);
   return createdAt;
 }
@@ -308,7 +313,8 @@ export function whyNotABackup(folder: Folder): string {
   return `it is a folder of backups; pick one of them, such as ${join(folder.path, backup)}`;
 }
 
-async function verifiedManifest(folder: Folder): Promise<Decoded<typeof manifest>> {
+/** Reads a backup's manifest, and checks every archive against its checksum. */
+export async function verifiedManifest(folder: Folder): Promise<Decoded<typeof manifest>> {
   const backup = folder.readJson(MANIFEST_FILE, manifest);
   if (backup === null) throw folder.unusableError("", whyNotABackup(folder));
   const names = new Set<BucketName>();
@@ -329,9 +335,10 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
     const found = await readStreamFacts(core, streamName(name));
     if (found === null) continue;
     if (found.state.messages !== await signsOfLife(core, name) && !replace) {
-      throw stateError(
-        `Cannot restore: ${name} has ${entryCountText(found.state.messages)}; --replace deletes all current data`,
-      );
+      // An operator that has reconnected to an empty server writes to it, so name that cause first.
+      await requireNobodyWatching(core);
+      const advice = "'fleetctl nats restore --replace' deletes all current data";
+      throw stateError(`Cannot restore: ${name} has ${entryCountText(found.state.messages)}; ${advice}`);
     }
     existing.set(name, found);
   }
@@ -354,20 +361,22 @@ export async function requireNobodyWatching(core: BusCore): Promise<void> {
 }
 
 /**
- * Keys that exist even on a new server: the operator's version and the auth callout's heartbeat. They are not user
- * data, so a restore deletes them without requiring `--replace`.
+ * Keys that exist even on a new server: the operator's version, the backup timer's record and the auth callout's
+ * heartbeat. They are not user data, so a restore deletes them without requiring `--replace`.
  */
-const SIGNS_OF_LIFE: Partial<Record<BucketName, string>> = {
-  [BUCKETS.resources]: OPERATOR_INFO_KEY,
-  [BUCKETS.logins]: CALLOUT_HEARTBEAT_KEY,
+const SIGNS_OF_LIFE: Partial<Record<BucketName, readonly string[]>> = {
+  [BUCKETS.resources]: [OPERATOR_INFO_KEY, BACKUP_RECORD_KEY],
+  [BUCKETS.logins]: [CALLOUT_HEARTBEAT_KEY],
 };
 
 async function signsOfLife(core: BusCore, bucket: BucketName): Promise<number> {
-  const key = SIGNS_OF_LIFE[bucket];
-  if (key === undefined) return 0;
-  const filter = { subjects_filter: keySubject(bucket, key) };
-  const { state } = await core.apiCall(`${API_PREFIX}.STREAM.INFO.${streamName(bucket)}`, filter, `read ${bucket}`);
-  return Object.keys((state as { subjects?: object }).subjects ?? {}).length;
+  let count = 0;
+  for (const key of SIGNS_OF_LIFE[bucket] ?? []) {
+    const filter = { subjects_filter: keySubject(bucket, key) };
+    const { state } = await core.apiCall(`${API_PREFIX}.STREAM.INFO.${streamName(bucket)}`, filter, `read ${bucket}`);
+    count += Object.keys((state as { subjects?: object }).subjects ?? {}).length;
+  }
+  return count;
 }
 
 async function isWatched(core: BusCore, bucket: BucketName): Promise<boolean> {

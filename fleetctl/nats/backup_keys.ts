@@ -19,6 +19,10 @@ import { DEFAULT_FOLDER } from "./plan.ts";
  * The subfolder of a backup that holds the copy of the control plane's folder. `install.sh --restore` expects it there.
  */
 const KEYS_FOLDER = "keys";
+/** A key file takes up a whole disk block, and often has a folder of its own, which takes another. */
+const FILE_OVERHEAD_BYTES = 2 * 4_096;
+/** Ample room for the manifest, which has about 20 KiB. */
+const MANIFEST_ROOM_BYTES = 128 * 1_024;
 
 interface KeyFile {
   /** The file's path, relative to the control plane's folder. */
@@ -32,6 +36,8 @@ export interface Keys {
   readonly path: string;
   /** The NATS server's data directory, as configured in the control plane's folder. */
   readonly dataDir: string;
+  /** The CA's private key, which tells one fleet's backups from another's. */
+  readonly authorityKey: string;
   readonly files: readonly KeyFile[];
 }
 
@@ -61,11 +67,12 @@ export async function readKeys(
 }
 
 async function readFolder(folder: Folder, signal: AbortSignal): Promise<Keys> {
-  if (folder.read(AUTHORITY.key) === null) throw folder.unusableError(AUTHORITY.key, "it is missing");
+  const authorityKey = folder.read(AUTHORITY.key);
+  if (authorityKey === null) throw folder.unusableError(AUTHORITY.key, "it is missing");
   const { dataDir } = readPlan(folder);
   const lock = await lockFolder(folder, signal);
   try {
-    return { path: folder.path, dataDir, files: [...filesIn(folder, "", dataDir)] };
+    return { path: folder.path, dataDir, authorityKey, files: [...filesIn(folder, "", dataDir)] };
   } catch (error) {
     throw isFleetError(error) ? error : folder.unusableError("", error);
   } finally {
@@ -88,6 +95,12 @@ function* filesIn(folder: Folder, parent: string, dataDir: string): Iterable<Key
     if (isDirectory) yield* filesIn(folder, name, dataDir);
     if (isFile) yield { name, bytes: Deno.readFileSync(path), modifiedAt: mtime ?? new Date() };
   }
+}
+
+/** Estimates the disk space that a backup needs for its keys and its manifest, in bytes. */
+export function overheadBytes(keys: Keys | undefined): number {
+  const files = keys?.files ?? [];
+  return files.reduce((sum, { bytes }) => sum + bytes.length + FILE_OVERHEAD_BYTES, MANIFEST_ROOM_BYTES);
 }
 
 /** Returns the CA's key in a backup, or null if the backup has no keys. */

@@ -22,10 +22,42 @@ import { serverName } from "./plan.ts";
  */
 const DATED_NAME = /^\d{4}-\d\d-\d\dT\d{6}\.\d{3}Z$/;
 const MIB = 1_024 ** 2;
+const DAY_MS = 24 * 3_600_000;
+/** The most days for which the newest backup of each day is kept, so that backups by hand cannot displace them all. */
+const DAILY_BACKUPS_MAX = 7;
+
+export interface Rotation {
+  /** How many of the newest backups always stay. */
+  readonly keep: number;
+  /** The CA's key that the new backup will contain. Null if it will have no keys. */
+  readonly authorityKey: string | null;
+  /** The space that a backup needs besides its archives, in bytes. */
+  readonly overheadBytes: number;
+  /** Returns the space on the folder's disk that backups must leave for NATS, in bytes. */
+  readonly readReservedBytes: () => Promise<number>;
+  /** Takes the backup, and calls `beforeWrite` before each write to an archive. */
+  readonly takeBackup: (folder: Folder, beforeWrite: (bytes: number) => Promise<void>) => Promise<unknown>;
+}
 
 /**
- * Takes a backup in a new subfolder, and then deletes all but the newest `keep` backups. If the backup fails, its
- * subfolder is deleted, and all complete backups stay.
+ * Picks the backups to delete after a new one. The newest `keep` backups stay, and so does the newest backup of each of
+ * the last `keep` days (UTC), up to a week.
+ *
+ * @param earlier The names of the earlier backups, newest first
+ */
+export function expiredBackups(newest: string, earlier: readonly string[], keep: number): string[] {
+  const dayOf = (name: string) => Date.parse(name.slice(0, "YYYY-MM-DD".length)) / DAY_MS;
+  const all = [newest, ...earlier];
+  const kept = new Set<string | undefined>(all.slice(0, keep));
+  for (let daysAgo = 0; daysAgo < Math.min(keep, DAILY_BACKUPS_MAX); daysAgo++) {
+    kept.add(all.find((name) => dayOf(name) === dayOf(newest) - daysAgo));
+  }
+  return earlier.filter((name) => !kept.has(name));
+}
+
+/**
+ * Takes a backup in a new subfolder, and then deletes the {@link expiredBackups}. If space runs short, the backups
+ * beyond the newest `keep` make room, oldest first. If the backup fails, its subfolder is deleted.
  *
  * An earlier backup may contain a CA key that the new backup lacks. That could be the last copy of the key, so such a
  * backup is not deleted, and does not count towards `keep`.
@@ -36,8 +68,7 @@ const MIB = 1_024 ** 2;
  */
 export async function rotateBackups(
   parent: Folder,
-  keep: number,
-  takeBackup: (folder: Folder) => Promise<unknown>,
+  { authorityKey, keep, overheadBytes, readReservedBytes, takeBackup }: Rotation,
   signal: AbortSignal,
 ): Promise<Folder> {
   const lock = await lockFolder(parent, signal);
@@ -48,13 +79,21 @@ export async function rotateBackups(
     await removeUnfinished();
     // List the candidates for deletion before taking the new backup. If the clock was set back, the new backup could
     // otherwise sort as the oldest and be deleted.
-    const earlier = listDatedFolders().reverse();
-    const folder = new Folder(join(parent.path, new Date().toISOString().replaceAll(":", "")));
-    await takeBackup(folder).finally(removeUnfinished);
-    const superseded = earlier.filter((name) => {
+    const superseded = listDatedFolders().reverse().filter((name) => {
       const key = savedAuthorityKey(new Folder(join(parent.path, name)));
-      return key === null || key === savedAuthorityKey(folder);
+      return key === null || key === authorityKey;
     });
+    const reservedBytes = await readReservedBytes();
+    const makeRoom = async (bytes: number) => {
+      while (superseded.length > keep && freeBytes(parent.path) < bytes + overheadBytes + reservedBytes) {
+        await remove(parent, superseded.splice(-1));
+      }
+      requireRoom(parent, bytes, reservedBytes);
+    };
+    // On a full disk, even creating the subfolder would fail.
+    await makeRoom(0);
+    const folder = new Folder(join(parent.path, new Date().toISOString().replaceAll(":", "")));
+    await takeBackup(folder, makeRoom).finally(removeUnfinished);
     const [previous] = superseded;
     if (previous !== undefined && isDataLostBetween(new Folder(join(parent.path, previous)), folder)) {
       await remove(parent, [basename(folder.path)]);
@@ -62,7 +101,7 @@ export async function rotateBackups(
       const advice = "restore that backup, or move the earlier backups away to go on with the current data";
       throw new FleetError(`Cannot back up to ${parent.path}: ${problem}; ${advice}`, { code: "E_STATE" });
     }
-    await remove(parent, superseded.slice(keep - 1));
+    await remove(parent, expiredBackups(basename(folder.path), superseded, keep));
     return folder;
   } finally {
     lock.release();
@@ -102,15 +141,18 @@ function isSameDisk(a: string, b: string): boolean {
   return statSync(a).dev === statSync(b).dev || statfsSync(a).blocks === statfsSync(b).blocks;
 }
 
+function freeBytes(path: string): number {
+  const { bavail, bsize } = statfsSync(path);
+  return bavail * bsize;
+}
+
 /**
  * Checks that a backup's next write leaves NATS the disk space that it may still need.
  *
  * @throws {FleetError} `E_STATE` if writing `bytes` to the folder would leave less than `reservedBytes` free
  */
-export function requireRoom({ path }: Folder, bytes: number, reservedBytes: number): void {
-  if (reservedBytes === 0) return;
-  const { bavail, bsize } = statfsSync(path);
-  if (bavail * bsize - bytes >= reservedBytes) return;
+function requireRoom({ path }: Folder, bytes: number, reservedBytes: number): void {
+  if (reservedBytes === 0 || freeBytes(path) - bytes >= reservedBytes) return;
   const problem = `the backup would leave less than the ${Math.ceil(reservedBytes / MIB)} MiB that NATS may still need`;
   throw new FleetError(`Cannot back up to ${path}: ${problem}; free some space, or use another disk`, {
     code: "E_STATE",

@@ -45,7 +45,7 @@ import { deviceUrls } from "../../nats/plan.ts";
 import { serverConfig } from "../../nats/server_config.ts";
 import { note, type Terminal, withProgress } from "../../render/terminal.ts";
 import { type CommandRunner, type FleetctlWorld, requireActiveStore } from "../../runner.ts";
-import { addBackup, bucketPrinter } from "./nats_backup.ts";
+import { addBackup, bucketPrinter, LEFT_OUT } from "./nats_backup.ts";
 import { addInit, folderOption, INIT_HELP } from "./nats_init.ts";
 import { addMove } from "./nats_move.ts";
 
@@ -137,6 +137,7 @@ Everything since ${createdAt} is forgotten. Before you resume, repeat:
 If you have restored the control plane's folder too, also repeat:
   - Enrollments: those devices are locked out until 'fleetctl device enroll ID --readmit FILE'.
   - Revocations and removals: revoked devices and removed administrators can log in again.
+${LEFT_OUT} On a new server, put those back too.
 `);
 }
 

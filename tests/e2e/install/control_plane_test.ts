@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { createHash } from "node:crypto";
 import { identitySettings } from "../../../lib/identity/identity_settings.ts";
 import { keptScript } from "../../../testing/builds/kept_script.ts";
 import { ownCache } from "../../../testing/builds/own_cache.ts";
@@ -90,16 +91,39 @@ async function assertBackupOptions(world: InstallSandbox, control: readonly stri
   assertEquals((await timerFiles()).length, 4);
 }
 
+async function assertMountIsRemembered(world: InstallSandbox, control: readonly string[]): Promise<void> {
+  const settings = () => Deno.readTextFile(world.device("/etc/harmony-control/backup.env"));
+  const choose = [...control, "--backup-dir", "/mnt/nas/fleet"];
+  await world.write(world.path("fakes/findmnt"), `#!/bin/sh\necho ${shellQuote(world.device("/mnt/nas"))}\n`, 0o755);
+  await world.live(choose);
+  await Deno.remove(world.path("fakes/findmnt"));
+  assertMatch((await world.live(control)).out, /FAIL until \/mnt\/nas is mounted.*--backup-dir/);
+  assertStringIncludes(await settings(), 'BACKUP_MOUNT="/mnt/nas"');
+  assert(!("/mnt/nas/fleet" in await world.tree()));
+  await world.live(choose);
+  assertStringIncludes(await settings(), 'BACKUP_MOUNT=""');
+}
+
+/** Writes a backup without keys, whose only archive matches its checksum. */
+async function writeBackup(world: InstallSandbox, folder: string): Promise<void> {
+  const sha256 = createHash("sha256").update("archive").digest("hex");
+  const buckets = [{ name: "task-plan", config: {}, state: {}, sha256 }];
+  await world.write(world.path(folder, "task-plan.tar.s2"), "archive");
+  await world.write(world.path(folder, "backup.json"), JSON.stringify({ schema: 1, createdAt: new Date(), buckets }));
+}
+
 /** Expects an empty server, and a copy of the control plane's folder in the sandbox. */
 async function assertBackupIsChecked(world: InstallSandbox, restore: readonly string[]): Promise<void> {
   const before = await world.tree();
   await refuses(world, [...restore, "--no-start"], 64, "cannot be combined");
   await refuses(world, restore, 1, "not a complete backup");
-  for (const day of ["2026-01-01", "2026-01-02"]) await world.write(world.path(`backups/${day}/backup.json`), "{}");
+  for (const day of ["2026-01-01", "2026-01-02"]) await writeBackup(world, `backups/${day}`);
   await refuses(world, restore, 1, "2026-01-02: it has no keys");
   const newest = world.path("backups/2026-01-02");
   await runProgram("tar", ["-C", world.path(""), "-cf", `${newest}/keys.tar`, "harmony-control"]);
   assertStringIncludes((await world.live([...restore, "--dry-run"])).out, `would restore the data of ${newest}`);
+  await Deno.truncate(`${newest}/task-plan.tar.s2`, 3);
+  await refuses(world, [...restore, "--dry-run"], 1, "task-plan.tar.s2: it does not match its checksum");
   await Deno.rename(world.path("harmony-control"), `${newest}/keys`);
   await world.write(`${newest}/keys.sha256`, `${"0".repeat(64)}  ca/key.pem\n`);
   await refuses(world, restore, 1, "its keys are damaged");
@@ -112,15 +136,19 @@ async function assertFailedRestoreIsSafe(world: InstallSandbox, install: readonl
   const enabled = async () =>
     Object.keys(await world.tree(world.device("/etc/systemd/system/multi-user.target.wants")));
   const services = await enabled();
-  await world.write(world.path("backup/backup.json"), "{}");
+  await writeBackup(world, "backup");
   // The installer runs `fleetctl nats restore` through `env`, so this stand-in decides how the restore ends.
   await world.write(world.path("fakes/env"), "#!/bin/sh\necho 'fleetctl: no room'; exit 1\n", 0o755);
   await refuses(world, restore, 1, "no room");
   assertEquals(await enabled(), []);
   await refuses(world, install, 1, "a restore has not finished");
 
-  // Someone finishes the restore by hand.
   const store = world.device("/var/lib/harmony-control/nats-1");
+  const bucket = shellQuote(`${store}/jetstream/FLEET/streams/KV_device-info`);
+  await world.write(world.path("fakes/env"), `#!/bin/sh\nmkdir -p ${bucket}; exit 4\n`, 0o755);
+  await refuses(world, restore, 1, "an operator on another machine has connected");
+
+  // Someone finishes the restore by hand.
   await world.write(`${store}/jetstream/bucket`, "live data", 0o600);
   await world.tell("fleet-operator.service.active", "active");
   await refuses(world, restore, 1, "this server has a fleet's data");
@@ -135,6 +163,31 @@ async function assertFailedRestoreIsSafe(world: InstallSandbox, install: readonl
   assertEquals(await Deno.readTextFile(`${store}/${aside}/jetstream/bucket`), "live data");
   assertEquals(await enabled(), services);
   assert(!("/var/lib/harmony-control/restoring" in await world.tree()));
+}
+
+/** Expects a running server, and a stand-in for `env` that succeeds. */
+async function assertOperatorStaysOff(world: InstallSandbox, install: readonly string[]): Promise<void> {
+  const unit = "/etc/systemd/system/fleet-operator.service";
+  const link = "/etc/systemd/system/multi-user.target.wants/fleet-operator.service";
+  // Restarting NATS replaces the installed fleetctl, so that the final check needs no server.
+  await world.tell(
+    "on-stop-fleet-nats.service",
+    `echo '#!/bin/sh' >${shellQuote(world.device("/usr/local/bin/fleetctl"))}`,
+  );
+  const stopAndInstall = async () => {
+    for (const name of ["nats", "operator"]) await world.tell(`fleet-${name}.service.active`, "inactive");
+    const { code, err, out } = await world.live(install);
+    assertEquals(code, 0, err);
+    const said = /fleet-operator is (\w+) on this server/.exec(out)?.[1];
+    return [said, await world.unitState("fleet-operator"), link in await world.tree()];
+  };
+  assertEquals(await stopAndInstall(), [undefined, "active", true]);
+  await Deno.remove(world.device(link));
+  assertEquals(await stopAndInstall(), ["disabled", "inactive", false]);
+  await Deno.remove(world.device(unit));
+  await Deno.symlink("/dev/null", world.device(unit));
+  assertEquals(await stopAndInstall(), ["masked", "inactive", false]);
+  assertEquals((await world.tree())[unit], "-> /dev/null");
 }
 
 // The lab's scenarios `production-guide-*`, `control-plane` and `lost-server` start the services.
@@ -214,6 +267,7 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     assertEquals((await world.tree())["/etc/harmony-control/dashboard"], "2750 folder");
 
     await assertBackupOptions(world, control);
+    await assertMountIsRemembered(world, control);
     await runProgram("cp", ["-R", world.device("/etc/harmony-control"), world.path("harmony-control")]);
     const restore = ["--from", release, "--control-plane", "--restore", world.path("backups")];
     await refuses(world, restore, 1, "not a complete backup");
@@ -243,4 +297,5 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     assertEquals(await installedWith("2.10.3"), "2.11.1");
 
     await assertFailedRestoreIsSafe(world, ["--from", release, "--control-plane"]);
+    await assertOperatorStaysOff(world, ["--from", release, "--control-plane"]);
   }));

@@ -5,7 +5,9 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { setRestoreHold } from "../../../lib/bus/admin/restore_hold.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
+import { systemClock } from "../../../lib/deadline.ts";
 import { loadConfig } from "../../../operator/config.ts";
+import { backupCheck } from "../../../operator/control_plane/checks.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { bytes } from "../../../testing/bytes.ts";
 import { asAdmin, fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
@@ -62,15 +64,16 @@ Deno.test("a restore keeps revisions, times and delete markers, and leaves out i
   await succeeds(`${asAdmin(old)} nats backup ${old.dir}/backup`);
   const restore = `${asAdmin(fresh)} nats restore ${old.dir}/backup`;
   const target = await fresh.connect("admin");
-  // All that an operator and a callout leave on a new server.
+  // All that an operator, a callout and the installer leave on a new server.
   const operator = await fresh.connect("operator");
   await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
   await (await operator.bucket(BUCKETS.resources)).put("operator.info", new TextEncoder().encode("{}"));
   await (await target.bucket(BUCKETS.logins)).put("callout.heartbeat", new TextEncoder().encode("{}"));
+  await succeeds(`${asAdmin(fresh)} nats __record-backup ${fresh.dir}/plan.json`);
   await succeeds(`${restore} --with-intents`);
   assertEquals(await contents(target), before);
   await fails(restore, 4, "--replace");
-  await succeeds(`${restore} --replace`);
+  assertStringIncludes(await succeeds(`${restore} --replace`), "Not in the backup: the agent releases");
   for (const name of ON_DISK) {
     const isIntent = /^desired-state$|-intent$/.test(name);
     assertEquals((await snapshotMap(await target.bucket(name), ">")).size, isIntent ? 0 : 1, name);
@@ -106,7 +109,10 @@ Deno.test("a backup has the keys for its owner alone, or says that they are miss
   await fill(plane);
   await succeeds(`${asAdmin(plane)} nats backup ${plane.dir}/earlier`);
   const backup = `${elsewhere.dir}/whole`;
-  assertStringIncludes(await succeeds(`${asAdmin(plane)} nats backup ${backup}`), "everything that a new server needs");
+  assertStringIncludes(
+    await succeeds(`${asAdmin(plane)} nats backup ${backup}`),
+    "Not in the backup: the agent releases",
+  );
   const [original, copy] = [`${plane.dir}/ca/key.pem`, `${backup}/keys/ca/key.pem`];
   assertEquals(await Deno.readTextFile(copy), await Deno.readTextFile(original));
   assertEquals([backup, copy].map((path) => Number(Deno.statSync(path).mode) & 0o777), [0o700, 0o600]);
@@ -119,7 +125,7 @@ Deno.test("a backup has the keys for its owner alone, or says that they are miss
   await Deno.rename(`${backup}/keys/admins/admin`, `${elsewhere.dir}/login`);
   const remote = `--config ${elsewhere.dir}/login/fleetctl.json nats backup`;
   const { code, err, out } = await fleetctl(`${remote} ${elsewhere.dir}/partial`);
-  assertEquals([code, out.includes("everything")], [0, false]);
+  assertEquals([code, out.includes("including the keys")], [0, false]);
   assertStringIncludes(err, "the keys are missing");
   await fails(`${remote} ${elsewhere.dir}/named --dir ${elsewhere.dir}`, 2, "no plan.json");
   assertStringIncludes(await succeeds(`${remote} ${elsewhere.dir}/named --dir ${plane.dir}`), "including the keys");
@@ -176,6 +182,23 @@ Deno.test("--keep refuses a server that has lost its data, until any of its back
   await succeeds(command);
 });
 
+Deno.test("an operator on another machine sees an old backup, until the timer is off or a restore replaces it", async () => {
+  await using plane = await startControlPlane();
+  await fill(plane);
+  const [nats, stamp, taken] = [`${asAdmin(plane)} nats`, `${plane.dir}/last-backup`, new Date("2020-01-01")];
+  const check = backupCheck(await plane.connect("operator"), undefined, systemClock);
+  const afterRecording = () => succeeds(`${nats} __record-backup ${stamp}`).then(check);
+  await Deno.writeTextFile(stamp, "");
+  assertEquals(await afterRecording(), undefined);
+  await Deno.utime(stamp, taken, taken);
+  assertEquals(await afterRecording(), { since: taken.toISOString() });
+  await succeeds(`${nats} backup ${plane.dir}/backup`);
+  await Deno.remove(stamp);
+  assertEquals(await afterRecording(), undefined);
+  await succeeds(`${nats} restore ${plane.dir}/backup --replace`);
+  assertEquals(await check(), undefined);
+});
+
 async function operatorOf(plane: ControlPlane) {
   const config = await loadConfig(`${plane.dir}/operator/operator.json`);
   return startOperator({ config, connect: () => plane.connect("operator", STEADY_WATCH) });
@@ -210,6 +233,7 @@ Deno.test("after a restore, new and reconnecting operators only observe until so
   const folder = `${plane.dir}/backup`;
   await succeeds(`${asAdmin(plane)} nats backup ${folder}`);
   await fails(`${asAdmin(plane)} nats restore ${folder} --replace`, 4, "an operator or dashboard is connected");
+  await fails(`${asAdmin(plane)} nats restore ${folder}`, 4, "an operator or dashboard is connected");
   const preview = await fleetctl(`${asAdmin(plane)} nats restore ${folder} --replace --dry-run`);
   assertEquals(preview.code, 0, preview.err);
   assertStringIncludes(preview.out, "this would delete the server's data");

@@ -41,7 +41,16 @@ async function assertSpaceIsSpared(server: Device): Promise<void> {
   );
   await shows(server, "journalctl -u fleet-backup -o cat", /that NATS may still need/);
   await shows(server, STATUS, /BackupOld/);
+  await shows(server, "systemctl is-active fleet-backup || :", /failed/);
   assertEquals(await server.sh(`rm /var/filler; ls ${BACKUPS}`), "");
+}
+
+/** A backup fails while its folder's mount is missing, and writes nothing to the server's own disk. */
+async function assertMountIsRequired(server: Device): Promise<void> {
+  const install = "~/release/install.sh --control-plane --backup-dir";
+  await type(server, `mount -t tmpfs share /mnt; ${install} /mnt/fleet; systemctl start fleet-backup; umount /mnt`);
+  assertEquals(await server.sh("systemctl start fleet-backup 2>/dev/null || echo failed; ls /mnt"), "failed");
+  await shows(server, "journalctl -u fleet-backup -o cat", /\/mnt is not mounted/);
 }
 
 /** Lets the timer find that it has missed a day, as after a night without power. */
@@ -122,5 +131,6 @@ export const LOST_SERVER: Scenario = {
     await shows(spare, "fleetctl get deployment till -o json", /"ready": 3\b/);
     assertEquals(await Promise.all([steady, newer, late].map(containerOn)), [...before, { ...booted, id: lateId }]);
     assertEquals(await spare.sh("systemctl is-active fleet-backup.timer"), "active");
+    await assertMountIsRequired(spare);
   },
 };
