@@ -55,6 +55,7 @@ export const inspectedSize = object({ SizeRw: optional(nullable(integer(0))) });
 export const inspectedImage = object({
   Id: anyString,
   Digest: optional(anyString),
+  NamesHistory: optional(nullable(list(anyString, Number.MAX_SAFE_INTEGER))),
   Config: optional(nullable(object({ Volumes: optional(nullable(map(anyString, nullable(object({})), 4_096))) }))),
 });
 export const listedVolumes = list(object({ Name: anyString, Anonymous: optional(flag) }), Number.MAX_SAFE_INTEGER);
@@ -81,7 +82,7 @@ export function lacksMemoryController({ host }: Decoded<typeof cgroupInfo>): boo
 
 export const pullSettings = object({
   host: object({ arch: anyString }),
-  store: object({ graphRoot: anyString }),
+  store: object({ graphRoot: anyString, graphDriverName: anyString }),
   /**
    * The settings from `registries.conf`. Each key is a registry prefix, except `search`, which holds the search list.
    */

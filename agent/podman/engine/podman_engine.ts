@@ -52,6 +52,7 @@ import {
 import { PODMAN_REQUEST_TIMEOUT_MS } from "../api/podman_http.ts";
 import { PodmanAddresses } from "../network/podman_addresses.ts";
 import { PodmanNetworking } from "../network/podman_networking.ts";
+import { isCarrierName } from "../pull/carrier_image.ts";
 import { pullImage } from "../pull/podman_pull.ts";
 import { PodmanSecrets } from "../containers/podman_secrets.ts";
 import {
@@ -323,7 +324,9 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async imageDigest(id: string, signal?: AbortSignal): Promise<string | null> {
-    const { Digest = "" } = await this.#inspectImage(id, signal) ?? {};
+    const { Digest = "", NamesHistory } = await this.#inspectImage(id, signal) ?? {};
+    // An image with layers from deltas has the digest of a manifest that the agent wrote, which no registry knows.
+    if (NamesHistory?.some(isCarrierName)) return null;
     return /^sha256:[0-9a-f]{64}$/.test(Digest) ? Digest : null;
   }
 

@@ -63,6 +63,11 @@ export function carrierOfStored(stored: readonly StoredLayer[]): Carrier {
   return carrierOf("an unwanted image", { mediaType: OCI_MANIFEST_TYPE, config, layers }, diffIds, architecture);
 }
 
+/** Whether Podman has given an image this name because it pulled the image from a {@link CarrierRegistry}. */
+export function isCarrierName(name: string): boolean {
+  return /^127\.0\.0\.1:\d+\/fleet-agent\/[\w-]+:carrier$/.test(name);
+}
+
 /** The files of the layers that have been downloaded. */
 export interface LayerFiles {
   /** The path of each file, keyed by the layer's digest. */
