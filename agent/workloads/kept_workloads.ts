@@ -160,6 +160,13 @@ const lastStop = object({
 });
 export type LastStop = Decoded<typeof lastStop>;
 
+/** The containers of a deployment whose stop or recent start excuses their clients' exits; see `Downtime`. */
+const keptDowntime = object({
+  deploymentId: uuid,
+  servers: list(containerName, DEPLOYMENT_CONTAINERS_MAX),
+  touched: list(containerName, DEPLOYMENT_CONTAINERS_MAX),
+});
+
 const keptWorkload = object({
   /**
    * The schema version in which this deployment was received. An older agent must reject a newer schema, because that
@@ -294,6 +301,9 @@ export const keptWorkloads = object({
   deployments: optional(deploymentRecords),
   restarts: optional(list(keptRestarts, DEVICE_CONTAINERS_MAX)),
   lastStop: optional(lastStop),
+  /** The boot in which the file was written. Absent if no deployment has several containers. */
+  bootId: optional(slotText),
+  downtimes: optional(list(keptDowntime, DEVICE_CONTAINERS_MAX)),
   /** The containers that a system shutdown stopped, as `<id>@<start time>`. Each is listed until it starts again. */
   interruptedRuns: optional(list(slotText, DEVICE_CONTAINERS_MAX)),
 });

@@ -11,6 +11,7 @@ import type { Clock } from "../../../lib/deadline.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { rehearsalOf, successorName } from "../container_labels.ts";
 import { type FormerIds, listOwn } from "../former_ids.ts";
+import { BACKOFF_MIN_MS, LOOP_RESTARTS_MIN } from "../observe/restart_counts.ts";
 import { withMemoryNote } from "../out_of_memory.ts";
 import { type ChangePlan, type Incoming, type Outgoing, pullKeyOf } from "../plan/plan_change.ts";
 import type { Problem } from "../plan/plan_containers.ts";
@@ -268,11 +269,14 @@ interface Run {
   readonly sinceMs: number;
   /** The container as Podman first listed it in the trial. A different start time later reveals a restart. */
   readonly first: EngineContainer | undefined;
+  /** How many excused exits have made its trial begin again since the agent started it. */
+  readonly exits: number;
 }
 
 /**
  * Starts the new containers in dependency order, and waits until all have proved to work. Each must run for `provenMs`
- * and pass any health check. A one-off job also passes by exiting with code 0.
+ * and pass any health check. A one-off job also passes by exiting with code 0. After an excused exit, a
+ * container's trial begins again.
  *
  * @returns false if an abort signal interrupted the work
  * @throws {StepFailure} if a container fails. The error is delayed while another container might be migrating data
@@ -283,18 +287,22 @@ async function areProven(
   undone: AbortSignal,
   options: ChangeOptions,
 ): Promise<boolean> {
-  const { clock, onProgress, provenMs } = options;
+  const { clock, downtimes, onProgress, provenMs } = options;
   const signal = AbortSignal.any([options.cancelled, options.signal]);
   const runs = new Map<Incoming, Run>();
   let due = [...created].filter(([{ started, wanted }]) => started !== undefined || !wanted.dependsOn?.length);
   let lastStartMs = clock.monotonicMs();
+  let listedMs = lastStartMs;
+  /** When each container that was stopped for exiting in a loop may start again. */
+  const backoffEndsMs = new Map<Incoming, number>();
   let failure: StepFailure | undefined;
   while (true) {
     for (const [slot, id] of due) {
       if (undone.aborted) return false;
       onProgress();
       try {
-        if (slot.started === undefined) await runForSlot(slot.key, () => startContainer(slot, id, options));
+        if (slot.started !== undefined && !backoffEndsMs.has(slot)) downtimes.noteStart(slot.owner);
+        else await runForSlot(slot.key, () => startContainer(slot, id, options));
       } catch (error) {
         if (!(error instanceof StepFailure) || !mayMigrate(change)) throw error;
         failure ??= error;
@@ -306,13 +314,25 @@ async function areProven(
     const containers = await listOwn(options);
     const nowMs = clock.monotonicMs();
     const findContainer = (slot: Incoming) => containers.find(({ id }) => id === created.get(slot));
-    for (const [slot] of due) runs.set(slot, { sinceMs: lastStartMs, first: findContainer(slot) });
+    for (const [slot] of due) runs.set(slot, { sinceMs: lastStartMs, first: findContainer(slot), exits: 0 });
+    const excused = new Set<Incoming>();
+    for (const [slot, run] of runs) {
+      const container = findContainer(slot);
+      if (!container || !isComingBack(slot, run, container) || !downtimes.excuses(slot.owner, listedMs)) continue;
+      const exits = run.exits + 1;
+      runs.set(slot, { sinceMs: nowMs, first: container, exits });
+      excused.add(slot);
+      if (exits < LOOP_RESTARTS_MIN || !await stopForBackoff(container, options)) continue;
+      runs.delete(slot);
+      backoffEndsMs.set(slot, nowMs + BACKOFF_MIN_MS);
+    }
+    listedMs = nowMs;
     const migrating = [...runs].filter(([slot, run]) =>
       mayMigrate(change) && isStillStarting(slot, run, findContainer(slot), nowMs)
     )
       .map(([slot]) => slot);
     const verdicts = [...runs].map(([slot, { first, sinceMs }]) => {
-      if (migrating.includes(slot)) return false;
+      if (migrating.includes(slot) || excused.has(slot)) return false;
       const verdict = verdictOn(slot, first, findContainer(slot), nowMs - sinceMs, provenMs);
       if (typeof verdict === "boolean") return verdict;
       const error = withMemoryNote(verdict.error, findContainer(slot), slot.wanted);
@@ -330,7 +350,8 @@ async function areProven(
       }),
     ];
     const findAwaited = ({ wanted }: Incoming) => awaitedBy(wanted, change.workload, own);
-    due = waiting.filter(([slot]) => failure === undefined && findAwaited(slot).length === 0);
+    const isBackingOff = (slot: Incoming) => nowMs < (backoffEndsMs.get(slot) ?? 0);
+    due = waiting.filter(([slot]) => failure === undefined && !isBackingOff(slot) && findAwaited(slot).length === 0);
     if (due.length > 0) continue;
     const [late] = waiting[0] ?? [];
     if (late !== undefined && nowMs - lastStartMs > MIGRATION_WAIT_MS) {
@@ -343,8 +364,22 @@ async function areProven(
     if (nowMs - lastStartMs < provenMs) await clock.sleep(CONTAINER_LOOK_MS);
     // If the signal has aborted, stop waiting. A health check or a job can outlast the agent's time to shut down.
     else if (signal.aborted) return false;
-    else await pause(clock, isChecking ? CONTAINER_LOOK_MS : WORKLOAD_SETTLE_MS, signal);
+    else await pause(clock, isChecking || excused.size > 0 ? CONTAINER_LOOK_MS : WORKLOAD_SETTLE_MS, signal);
   }
+}
+
+/** Whether a container has exited during its trial, and its restart policy brings it back. */
+function isComingBack({ wanted }: Incoming, { first }: Run, container: EngineContainer): boolean {
+  if (hasEnded(container, wanted) || container.state === "paused") return false;
+  return container.phase !== "running" || container.startedAtS !== first?.startedAtS;
+}
+
+/**
+ * Stops a container that Podman restarts in a loop, which would slow down the server that it waits for. The container
+ * is killed, so that it cannot exit with 0 and look like a finished job.
+ */
+function stopForBackoff({ id }: EngineContainer, { engine }: ApplyOptions): Promise<boolean> {
+  return succeeds(() => callEngine("stop", () => engine.stop(id, true)));
 }
 
 /**

@@ -16,6 +16,7 @@ import type { ImagePuller } from "../images/image_puller.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { ContainerIdentities } from "../observe/container_identities.ts";
 import type { ContainerSurvey } from "../observe/container_survey.ts";
+import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
 import type { Problem } from "../plan/plan_containers.ts";
 import type { SlotPlan, Step } from "../plan/plan_slots.ts";
 import { awaitedChecks } from "../plan/start_order.ts";
@@ -35,6 +36,7 @@ export const CONTAINER_LOOK_MS = 1_000;
 const LARGE_LAYER_BYTES = 64 * 1_024 * 1_024;
 
 export interface ApplyOptions {
+  readonly downtimes: Pick<PlannedDowntimes, "excuses" | "noteStart">;
   readonly engine: ContainerEngine;
   readonly exposedBinds: ExposedBinds;
   readonly gate: Pick<MutationGate, "run">;
@@ -288,8 +290,13 @@ export async function createContainer(
 }
 
 /** Starts a container at its address. @throws {StepFailure} */
-export async function startContainer(slot: SlotPlan, id: string, { identities }: ApplyOptions): Promise<void> {
+export async function startContainer(
+  slot: SlotPlan,
+  id: string,
+  { downtimes, identities }: ApplyOptions,
+): Promise<void> {
   await callEngine("start", () => identities.start(slot, id));
+  downtimes.noteStart(slot.owner);
 }
 
 const REASONS = {

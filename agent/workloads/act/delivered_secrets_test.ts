@@ -79,6 +79,7 @@ story("a device without NATS goes back to the previous value when the new one ke
   world.delivered.clear();
   reboot(world);
   world.begin();
+  await world.clock.advance(60_000);
   await crash(world, "2", 5);
   assert(idOf(world, "db") !== db);
   assertEquals(world.kept.deployments?.[0]?.current?.containers[1]?.secrets?.[0]?.name.slice(-2), "a1");

@@ -10,6 +10,7 @@ import type { EngineContainer } from "../../podman/port.ts";
 import type { Ownership } from "../container_labels.ts";
 import type { DesiredState } from "../desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "../kept_workloads.ts";
+import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
 import { abandonSwitch, beginRestart, beginSwitch, commitSwitch } from "../plan/deployment_record.ts";
 import { type ChangePlan, wantsFreedPort } from "../plan/plan_change.ts";
@@ -36,6 +37,7 @@ interface DeploymentChangesOptions {
   readonly serverNowMs?: () => number;
   readonly log: Logger;
   readonly backoff: SlotAttemptsOptions;
+  readonly downtimes: Pick<PlannedDowntimes, "begin">;
   readonly restarts: Pick<RestartCounts, "ignoreNextStart">;
   /**
    * Saves the state that the next agent process needs ({@link DeploymentChanges.kept}).
@@ -148,12 +150,13 @@ export class DeploymentChanges {
     change: ChangePlan,
     options: Omit<ChangeOptions, "begin" | "commit" | "abandon" | "onStarted" | "cancelled">,
   ): Promise<Applied | null> {
-    const { clock, onEnd, restarts } = this.#options;
+    const { clock, downtimes, onEnd, restarts } = this.#options;
     const { deploymentId, outgoing, workload } = change;
     const cancelling = new AbortController();
     const started = Promise.withResolvers<null>();
     const running = outgoing.map(({ container }) => container).filter(({ phase }) => phase === "running");
     const failures = new Map(change.slots.map((slot) => [slot.key, this.attempts.failureOf(slot)]));
+    const touched = change.slots.map(({ owner }) => owner.container);
     let isRemembered = false;
     const applying = applyChange(change, {
       ...options,
@@ -161,6 +164,7 @@ export class DeploymentChanges {
         // The update is about to stop these containers. If a quick rollback starts them again, it would look as if they
         // had crashed and restarted, so do not count their next start.
         for (const { id } of running) restarts.ignoreNextStart(id);
+        downtimes.begin(deploymentId, touched);
         return this.#update(deploymentId, (record) => beginSwitch(record, workload, running));
       },
       commit: async () =>
@@ -170,6 +174,7 @@ export class DeploymentChanges {
         // would retry the failed update at once.
         this.#remember(change, outcome);
         isRemembered = true;
+        downtimes.begin(deploymentId, touched);
         await this.#update(deploymentId, abandonSwitch);
       },
       onStarted: () => started.resolve(null),

@@ -26,6 +26,7 @@ import { AnonymousVolumes } from "../observe/anonymous_volumes.ts";
 import { ContainerIdentities } from "../observe/container_identities.ts";
 import { ContainerSurvey } from "../observe/container_survey.ts";
 import { InterruptedRuns } from "../observe/interrupted_runs.ts";
+import { PlannedDowntimes } from "../observe/planned_downtimes.ts";
 import { PodmanOutage } from "../observe/podman_outage.ts";
 import { RestartCounts } from "../observe/restart_counts.ts";
 import { CrashLoops } from "../remedies/crash_loops.ts";
@@ -97,8 +98,9 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   const volumes = new AnonymousVolumes(engine, clock, options.log);
   const survey = new ContainerSurvey(engine, deviceId, volumes);
   const identities = new ContainerIdentities(options);
-  const restarts = new RestartCounts(clock);
-  const observing = { outage, interrupted, volumes, survey, identities, restarts };
+  const downtimes: PlannedDowntimes = new PlannedDowntimes(clock, bootId, () => changes.records);
+  const restarts = new RestartCounts(clock, downtimes);
+  const observing = { outage, interrupted, volumes, survey, identities, downtimes, restarts };
 
   const secrets = new DeliveredSecrets(options);
   const pullReports = new PullReports(clock, wake);
@@ -108,7 +110,7 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   const fetching = { secrets, pullReports, images, puller, prefetch };
 
   const upkeepAttempts = new SlotAttempts(backoff);
-  const changes = new DeploymentChanges({ ...options, restarts, save, onEnd: onTrialEnd });
+  const changes = new DeploymentChanges({ ...options, downtimes, restarts, save, onEnd: onTrialEnd });
   const cleanup = new Cleanup({ ...options, changes, images, puller, secrets, volumes });
   const onApplied = (applied: Applied) => {
     cleanup.note(applied);
@@ -118,13 +120,13 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
 
   const comebacks = new Comebacks(clock);
   const onRestart = (deploymentId: string) => comebacks.expect(deploymentId);
-  const requestedRestarts = new RequestedRestarts({ ...options, onRestart }, restarts, changes);
+  const requestedRestarts = new RequestedRestarts({ ...options, downtimes, onRestart }, restarts, changes);
   const remedies = {
     requestedRestarts,
     fullLayers: new FullLayers({ changes, images, restarter: requestedRestarts }),
     crashLoops: new CrashLoops({ ...options, identities }, restarts),
-    lateDns: new LateDns({ ...options, identities }, restarts, changes),
-    misplaced: new MisplacedContainers({ ...options, identities, onRestart, restarts }),
+    lateDns: new LateDns({ ...options, downtimes, identities }, restarts, changes),
+    misplaced: new MisplacedContainers({ ...options, downtimes, identities, onRestart, restarts }),
     outdated: new OutdatedContainers(clock, upkeepAttempts, requestedRestarts),
   };
 

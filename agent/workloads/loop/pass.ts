@@ -83,12 +83,15 @@ function damageFacts({ changes, survey }: LoopParts): DamageFacts {
  * Do not add an `await` between {@link planPass} and the end of this function. A background task could update a record
  * during it, and this function would overwrite that update.
  */
-function remember(plan: PassPlan, { changes, clock, restarts, upkeepAttempts }: LoopParts): { mustReplan: boolean } {
+function remember(plan: PassPlan, parts: LoopParts): { mustReplan: boolean } {
+  const { changes, clock, comebacks, downtimes, restarts, upkeepAttempts } = parts;
   const nowMs = clock.monotonicMs();
   upkeepAttempts.observe(plan.upkeep, nowMs);
+  downtimes.follow(plan);
   // Count container restarts first, because `planRecords` uses the restart counts to judge whether a workload is
   // healthy.
   restarts.observe(plan.upkeep, plan.containers);
+  for (const slot of plan.upkeep) if (restarts.isRecovering(slot)) comebacks.expect(slot.owner.deploymentId);
   const records = planRecords(plan, changes.records, {
     restarts,
     hasFailed: (change) => changes.hasFailed(change),

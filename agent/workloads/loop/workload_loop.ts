@@ -114,7 +114,7 @@ export class WorkloadLoop {
   }
 
   #nextPassMs(startedMs: number): number {
-    const { changes, clock, restarts, resyncMs, upkeepAttempts } = this.#parts;
+    const { changes, clock, downtimes, restarts, resyncMs, upkeepAttempts } = this.#parts;
     const nowMs = clock.monotonicMs();
     return Math.min(
       startedMs + resyncMs,
@@ -122,6 +122,7 @@ export class WorkloadLoop {
       this.#recheckMs > startedMs ? this.#recheckMs : Number.POSITIVE_INFINITY,
       upkeepAttempts.nextDueMs(nowMs),
       restarts.nextDueMs(),
+      downtimes.nextDueMs(startedMs),
       changes.nextDueMs(nowMs),
     );
   }
@@ -148,10 +149,11 @@ export class WorkloadLoop {
   }
 
   #restore(kept: KeptWorkloads): void {
-    const { changes, identities, images, interrupted, restarts, survey, volumes } = this.#parts;
+    const { changes, downtimes, identities, images, interrupted, restarts, survey, volumes } = this.#parts;
     this.#keptRestarts = kept.restarts ?? [];
     restarts.restore(this.#keptRestarts);
     changes.restore(kept);
+    downtimes.restore(kept);
     images.restore(kept.images, kept.unfitImages ?? []);
     volumes.restore(kept.volumes ?? []);
     identities.restore(kept.identities ?? []);
@@ -181,13 +183,14 @@ export class WorkloadLoop {
   }
 
   #collectStateToSave(): KeptWorkloads {
-    const { changes, images: { images, unfitImages }, interrupted, survey: { endedJobs } } = this.#parts;
+    const { changes, downtimes, images: { images, unfitImages }, interrupted, survey: { endedJobs } } = this.#parts;
     const volumes = this.#parts.volumes.kept;
     const identities = this.#parts.identities.kept;
     return {
       schema: KEPT_WORKLOADS_SCHEMA,
       images,
       ...changes.kept,
+      ...downtimes.kept,
       ...interrupted.kept,
       ...unfitImages.length > 0 && { unfitImages },
       ...volumes.length > 0 && { volumes },

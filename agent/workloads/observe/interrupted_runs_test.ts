@@ -49,7 +49,7 @@ storyTest("a server starts after each shutdown, and a job that has just finished
 }, SERVER_AND_JOB);
 
 storyTest("a job that finished unseen before the agent stopped does not run again", async (world) => {
-  await world.clock.advance(6_000);
+  await world.clock.advance(66_000);
   exitNow(world, "job");
   await world.clock.advance(10_000);
   assertEquals(view(world)?.containers[1]?.state, "running");

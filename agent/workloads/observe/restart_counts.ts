@@ -9,6 +9,7 @@ import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import { type EngineContainer, STOPPED_EXIT_CODES } from "../../podman/port.ts";
 import type { KeptRestarts } from "../kept_workloads.ts";
 import { shouldStart, type SlotPlan } from "../plan/plan_slots.ts";
+import type { PlannedDowntimes } from "./planned_downtimes.ts";
 
 /** How long a container must run after an unexpected restart to count as healthy again, in ms. */
 export const RESTART_STABLE_MS = 3 * 60_000;
@@ -17,12 +18,14 @@ export const RESTART_STABLE_MS = 3 * 60_000;
  * work, so the agent does not stop it.
  */
 const LOOP_GAP_MS = 10_000;
+/** How long the agent polls closely after a restart, in ms. The last poll must come before `LOOP_GAP_MS` is over. */
+const RECOVERY_MS = 8_000;
 /** The minimum number of restarts in close succession that counts as a crash loop. */
-const LOOP_RESTARTS_MIN = 3;
+export const LOOP_RESTARTS_MIN = 3;
 /**
  * The first delay before restarting a crashing or unhealthy container, in ms. It doubles until the container is stable.
  */
-const BACKOFF_MIN_MS = 10_000;
+export const BACKOFF_MIN_MS = 10_000;
 /** The longest delay before restarting a crashing or unhealthy container, in ms. */
 const BACKOFF_MAX_MS = 5 * 60_000;
 
@@ -39,17 +42,22 @@ interface Observation {
   readonly container: EngineContainer;
   /** Whether the container is waiting to be started. */
   readonly isDown: boolean;
+  /** Whether its exits since the previous poll are no crashes, because its server was being replaced or started. */
+  readonly isExcused: boolean;
 }
 
 interface Watched {
   observation: Observation;
-  readonly firstSeenMs: number;
+  /** Until when restarts from before the first poll may belong to a crash loop. */
+  readonly doubtEndsMs: number;
   /** The start time of the last run that failed and that Podman did not restart. */
   failedRunS?: number;
   /** The start time of the last run that the agent stopped on purpose. It tells that exit apart from a failure. */
   stoppedRunS?: number;
+  /** Whether the agent has just stopped the container for a loop of excused exits. That stop is excused too. */
+  isStopExcused?: boolean;
   total: number;
-  /** Restarts since the container was last stable. */
+  /** Restarts since the container was last stable, without the excused ones. */
   recent: number;
   /** The number of recent restarts that followed each other closely, as in a crash loop. */
   burst: number;
@@ -58,6 +66,8 @@ interface Watched {
   /** When a restart was last seen. */
   restartedMs: number;
   backoffs: number;
+  /** The backoffs for excused exits. Counting them in `backoffs` would delay the rollback of a real crash loop. */
+  excusedBackoffs: number;
   /** The earliest time at which the agent will start or restart this container again. */
   notBeforeMs: number;
 }
@@ -82,8 +92,12 @@ export class RestartCounts {
   #watched = new Map<string, Watched>();
   /** The totals that the previous agent process saved, keyed by container ID, until they are merged into `#watched`. */
   readonly #earlier = new Map<string, KeptRestarts>();
+  readonly #downtimes: Pick<PlannedDowntimes, "excuses">;
+  /** When the previous poll was, on the monotonic clock. */
+  #observedMs = 0;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, downtimes: Pick<PlannedDowntimes, "excuses">) {
+    this.#downtimes = downtimes;
     this.#clock = clock;
   }
 
@@ -107,16 +121,18 @@ export class RestartCounts {
   /** Updates the restart counts from Podman's latest container list. Forgets containers that are no longer wanted. */
   observe(slots: readonly SlotPlan[], listed: readonly EngineContainer[]): void {
     const watched = new Map<string, Watched>();
-    for (const { state, wanted } of slots) {
+    for (const { owner, state, wanted } of slots) {
       if (state.kind !== "present" || wanted === undefined) continue;
       const { container } = state;
       const known = this.#watched.get(container.id);
       const wasStoppedByAgent = container.phase === "exited" && container.startedAtS === known?.stoppedRunS;
-      const observation = { container, isDown: wasStoppedByAgent || shouldStart(container, wanted) };
+      const isExcused = known?.isStopExcused || this.#downtimes.excuses(owner, this.#observedMs);
+      const observation = { container, isExcused, isDown: wasStoppedByAgent || shouldStart(container, wanted) };
       if (known !== undefined) this.#count(known, observation);
       watched.set(container.id, known ?? this.#beginWatching(observation));
     }
     this.#watched = watched;
+    this.#observedMs = this.#clock.monotonicMs();
     for (const id of this.#earlier.keys()) {
       if (watched.has(id) || listed.every((container) => container.id !== id)) this.#earlier.delete(id);
     }
@@ -128,7 +144,14 @@ export class RestartCounts {
     const total = earlier ? earlier.total + startsBetween(earlier, container).byPodman : container.restarts ?? 0;
     // Restarts before the agent first listed the container may be months old, so they do not count as recent.
     const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0, notBeforeMs: 0 };
-    return { observation, firstSeenMs: this.#clock.monotonicMs(), total, ...calm };
+    const mayHaveCrashed = earlier !== undefined || total > 0 && !observation.isExcused;
+    return {
+      observation,
+      doubtEndsMs: mayHaveCrashed ? this.#clock.monotonicMs() + RESTART_STABLE_MS : 0,
+      total,
+      excusedBackoffs: 0,
+      ...calm,
+    };
   }
 
   #count(watched: Watched, observation: Observation): void {
@@ -139,20 +162,24 @@ export class RestartCounts {
     // - If the container was down at the last poll, its first start follows no new exit. Subtract one.
     // - If it is down now, its last exit has no start yet. Add one.
     const restarts = Math.max(0, starts.all - Number(watched.observation.isDown) + Number(observation.isDown));
+    const crashes = observation.isExcused ? 0 : restarts;
     const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
     const { exitCode, startedAtS } = observation.container;
-    if (observation.isDown && restarts > 0 && !STOPPED_EXIT_CODES.includes(exitCode)) watched.failedRunS = startedAtS;
+    if (observation.isDown && crashes > 0 && !STOPPED_EXIT_CODES.includes(exitCode)) watched.failedRunS = startedAtS;
     watched.observation = observation;
     watched.total += restarts;
-    watched.recent += restarts;
+    watched.recent += crashes;
+    watched.isStopExcused = false;
     // `burst` counts rapid restarts. If the last known restart was long ago, the new ones could be far apart too. They
     // do not prove a crash loop, so count at most one of them.
     watched.burst = isClose ? watched.burst + restarts : Math.min(1, restarts);
     // Declare a crash loop only if two polls of Podman both saw restarts. After just one, the container may have
     // recovered already, and should be left running.
     watched.isLooping = isClose && starts.byPodman > 0 && watched.burst >= LOOP_RESTARTS_MIN;
-    if (watched.recent > 0 && restarts + starts.all > 0) watched.restartedMs = nowMs;
+    const isUnstable = watched.recent > 0 || watched.excusedBackoffs > 0;
+    if (restarts > 0 || isUnstable && starts.all > 0) watched.restartedMs = nowMs;
     const isWell = !observation.isDown && observation.container.health !== "unhealthy";
+    if (isWell && nowMs - watched.restartedMs > LOOP_GAP_MS) watched.excusedBackoffs = 0;
     if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) watched.recent = watched.backoffs = 0;
   }
 
@@ -171,7 +198,9 @@ export class RestartCounts {
     const isDue = trustsHealth && isSick && watched.notBeforeMs <= nowMs;
     if (!isLooping && !isDue) return undefined;
     if (!isLooping) watched.failedRunS = startedAtS;
-    const backoffMs = doubledMs(watched.backoffs++, { minMs: BACKOFF_MIN_MS, maxMs: BACKOFF_MAX_MS });
+    watched.isStopExcused = isLooping && watched.observation.isExcused;
+    const earlierBackoffs = watched.isStopExcused ? watched.excusedBackoffs++ : watched.backoffs++;
+    const backoffMs = doubledMs(earlierBackoffs, { minMs: BACKOFF_MIN_MS, maxMs: BACKOFF_MAX_MS });
     watched.notBeforeMs = nowMs + backoffMs;
     watched.isLooping = false;
     return { id, isLooping, backoffMs };
@@ -205,11 +234,21 @@ export class RestartCounts {
 
   /**
    * Whether it is too early to call the container stable: it has restarted before, and this agent process has only just
-   * begun to watch it.
+   * begun to watch it. The same holds right after an excused exit.
    */
   isInDoubt(slot: SlotPlan): boolean {
-    const { firstSeenMs = 0, total = 0 } = this.#watchedOf(slot) ?? {};
-    return total > 0 && this.#clock.monotonicMs() - firstSeenMs < RESTART_STABLE_MS;
+    return this.#clock.monotonicMs() < (this.#watchedOf(slot)?.doubtEndsMs ?? 0) || this.isRecovering(slot);
+  }
+
+  /** Whether the container's exits between the last two polls, if any, were no crashes. */
+  isExcused(slot: SlotPlan): boolean {
+    return this.#watchedOf(slot)?.observation.isExcused ?? false;
+  }
+
+  /** Whether the container has had an excused exit so recently that it may still be exiting at every start. */
+  isRecovering(slot: SlotPlan): boolean {
+    const watched = this.#watchedOf(slot);
+    return watched?.recent === 0 && this.#clock.monotonicMs() < watched.restartedMs + RECOVERY_MS;
   }
 
   /**
@@ -233,8 +272,8 @@ export class RestartCounts {
     const nowMs = this.#clock.monotonicMs();
     const due = [...this.#watched.values()].flatMap(({ notBeforeMs, restartedMs }) => [
       notBeforeMs,
-      restartedMs + LOOP_GAP_MS * 0.4,
-      restartedMs + LOOP_GAP_MS * 0.8,
+      restartedMs + RECOVERY_MS / 2,
+      restartedMs + RECOVERY_MS,
     ]);
     return Math.min(Infinity, ...due.filter((dueMs) => dueMs > nowMs));
   }

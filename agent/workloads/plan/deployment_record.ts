@@ -220,9 +220,9 @@ export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: nu
 export interface SeenInService {
   /**
    * The workload's containers. `failedRunS` is set for a container that has failed and that Podman has not restarted.
-   * It is the start time of the failed run.
+   * It is the start time of the failed run. `isExcused` means that its exits since the last listing are no crashes.
    */
-  readonly containers: readonly (Owned & { readonly failedRunS: number | undefined })[];
+  readonly containers: readonly (Owned & { readonly failedRunS: number | undefined; readonly isExcused: boolean })[];
   /** Whether the workload is healthy. Undefined while that is not clear yet, such as just after a boot. */
   readonly isHealthy: boolean | undefined;
   /** Whether the workload's containers, and no others, are in place. */
@@ -250,7 +250,7 @@ export function afterListing(
   const containers = { ...watch.containers };
   let crashing: Owned | undefined;
   for (const one of seen.containers) {
-    const { container, failedRunS, owner: { container: name } } = one;
+    const { container, failedRunS, isExcused, owner: { container: name } } = one;
     const { id, startedAtS } = container;
     if (startedAtS === 0) continue;
     const last = Object.hasOwn(containers, name) ? containers[name] : undefined;
@@ -259,7 +259,7 @@ export function afterListing(
     //
     // We deliberately do not blame the container for a reboot: power cuts are common, and a rootless container can
     // rarely bring a device down.
-    const hasCrashed = last?.id === id && last.startedAtS !== startedAtS &&
+    const hasCrashed = !isExcused && last?.id === id && last.startedAtS !== startedAtS &&
       ((container.restarts ?? 0) > 0 || last.startedAtS === failedRunS);
     const restarts = (last?.restarts ?? 0) + Number(hasCrashed);
     containers[name] = { id, startedAtS, restarts };

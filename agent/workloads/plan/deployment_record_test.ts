@@ -53,6 +53,7 @@ storyTest("a workload is taken back after a reboot without any network", async (
   reboot(world);
   world.engine.registry.clear();
   world.begin();
+  await world.clock.advance(60_000);
   await crash(world, "4");
   assertEquals([runs(world), world.life.views], [OLD_RUNS, []]);
   world.desire([...desiredState.entries.values()]);

@@ -19,6 +19,8 @@ export interface RestartFacts {
    * the agent has not watched it for long yet.
    */
   isInDoubt(slot: SlotPlan): boolean;
+  /** Whether the container's exits since the previous listing, if any, were no crashes. */
+  isExcused(slot: SlotPlan): boolean;
   /**
    * When the container's last failed run began. A run has failed if it became unhealthy, or if it crashed and Podman
    * did not restart it.
@@ -79,7 +81,13 @@ export function planRecords(
 function seenIn(slots: readonly SlotPlan[], restarts: RestartFacts): SeenInService {
   const present = slots.flatMap((slot) =>
     slot.state.kind === "present" && slot.wanted
-      ? [{ ...slot, wanted: slot.wanted, container: slot.state.container, failedRunS: restarts.failedRunOf(slot) }]
+      ? [{
+        ...slot,
+        wanted: slot.wanted,
+        container: slot.state.container,
+        failedRunS: restarts.failedRunOf(slot),
+        isExcused: restarts.isExcused(slot),
+      }]
       : []
   );
   const isSettled = present.length === slots.length &&

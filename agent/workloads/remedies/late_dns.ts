@@ -21,6 +21,7 @@ import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import { ownershipOf } from "../container_labels.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { ContainerIdentities } from "../observe/container_identities.ts";
+import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
 import { belongsTo, containerOf, type Owned, runOf } from "../plan/deployment_record.ts";
 import { isAwaitedJob } from "../plan/plan_slots.ts";
@@ -41,6 +42,7 @@ interface LateDnsOptions {
   readonly engine: Pick<ContainerEngine, "isDiskFull" | "networking" | "stop">;
   readonly blockers: Pick<Blockers, "set">;
   readonly gate: MutationGate;
+  readonly downtimes: Pick<PlannedDowntimes, "beginAsAtBoot">;
   readonly identities: Pick<ContainerIdentities, "start">;
   readonly clock: Clock;
   readonly log: Logger;
@@ -207,11 +209,12 @@ export class LateDns {
    * agent's reconcile loop to start.
    */
   async #restart(late: readonly Serving[]): Promise<void> {
-    const { engine, identities, log, onProgress } = this.#options;
+    const { downtimes, engine, identities, log, onProgress } = this.#options;
     const containers = late.map(({ container }) => container.name).join(" ");
     log.info("restarting containers that started before the device had a name server", { containers });
     for (const { container, owner, wanted } of late) {
       this.#restarted.add(container.id);
+      downtimes.beginAsAtBoot(owner.deploymentId);
       this.#restarts.ignoreNextStart(container.id);
       // Record that the agent stops this container. Otherwise, if it exits with 0 on the stop signal, the agent would
       // mistake it for a finished job.

@@ -11,11 +11,13 @@
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ApplyOptions } from "../act/apply_steps.ts";
+import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
 import { sharesNetwork } from "../plan/plan_addresses.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 
 interface MisplacedOptions extends Pick<ApplyOptions, "engine" | "gate" | "identities"> {
+  readonly downtimes: Pick<PlannedDowntimes, "begin">;
   readonly log: Logger;
   readonly restarts: Pick<RestartCounts, "ignoreNextStart">;
   /** Called before a container of a deployment is stopped. */
@@ -48,11 +50,12 @@ export class MisplacedContainers {
   }
 
   async #restart(slot: SlotPlan, id: string): Promise<void> {
-    const { engine, identities, log, onRestart, restarts } = this.#options;
+    const { downtimes, engine, identities, log, onRestart, restarts } = this.#options;
     const { container, deployment, deploymentId } = slot.owner;
     log.info("restarting a container to give it back its address", { deployment, container });
     this.#restarted.add(id);
     onRestart(deploymentId);
+    downtimes.begin(deploymentId, [container]);
     restarts.ignoreNextStart(id);
     try {
       await engine.stop(id, slot.wanted?.restartPolicy === "on-failure");

@@ -16,6 +16,7 @@ import type { Logger } from "../../../lib/log.ts";
 import type { ApplyOptions } from "../act/apply_steps.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import { type ListingOptions, listOwn } from "../former_ids.ts";
+import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
 import { exitOf, planRestart, refusal, type RestartPlan, switchRefusal } from "../plan/plan_restart.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
@@ -23,6 +24,7 @@ import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
 
 interface RequestedRestartsOptions extends ListingOptions {
   readonly clock: Clock;
+  readonly downtimes: Pick<PlannedDowntimes, "begin" | "excuses">;
   readonly log: Logger;
   /** How long a restarted container must run to count as staying up. */
   readonly provenMs: number;
@@ -95,6 +97,7 @@ export class RequestedRestarts {
   async #verifyStarted(target: RestartTarget, outcome: RestartOutcome, signal: AbortSignal): Promise<RestartAnswer> {
     const { answer, started } = outcome;
     if (answer.problem !== undefined || started.size === 0) return answer;
+    const startedMs = this.#options.clock.monotonicMs();
     await pause(this.#options.clock, this.#options.provenMs, signal);
     const listed = await listOwn(this.#options).catch((error) => {
       if (!isFleetError(error)) throw error;
@@ -107,7 +110,7 @@ export class RequestedRestarts {
     for (const container of listed) {
       const one = started.get(container.id);
       const exit = one && exitOf(one, container);
-      if (one && exit) exits.set(one.name, exit);
+      if (one && exit && !this.#options.downtimes.excuses(one.slot.owner, startedMs)) exits.set(one.name, exit);
     }
     if (exits.size === 0) return answer;
     return {
@@ -169,6 +172,7 @@ export class RequestedRestarts {
 
   async #recordIntendedStop({ containers, deploymentId }: RestartPlan): Promise<void> {
     this.#options.onRestart(deploymentId);
+    this.#options.downtimes.begin(deploymentId, containers.map(({ name }) => name));
     await this.#changes.noteStop(deploymentId, containers.map(({ container }) => container));
     for (const { container } of containers) this.#restarts.ignoreNextStart(container.id);
   }

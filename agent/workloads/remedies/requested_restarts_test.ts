@@ -201,8 +201,8 @@ pure(
   "a restart says if a container does not stay up that had to wait for another",
   () =>
     WorkloadWorld.use(async (world) => {
-      await run(world, [containerOf("app", { dependsOn: [{ name: "db" }] }), containerOf("db")]);
-      void world.clock.sleep(2_000).then(() => world.engine.restart(idOf(world, "app")));
+      await run(world, [containerOf("app", { dependsOn: [{ name: "db" }], restartPolicy: "no" }), containerOf("db")]);
+      void world.clock.sleep(2_000).then(() => world.engine.exit(idOf(world, "app"), 1));
       const { problem, restarted, waiting } = await restart(world);
       assertEquals([problem?.reason, restarted, waiting], ["Exited", ["db"], []]);
     }),

@@ -44,6 +44,8 @@ export interface SlotFacts {
   /** How often the container has restarted since it last ran stably. */
   restartsOf(slot: SlotPlan): number;
   allRestartsOf(slot: SlotPlan): number;
+  /** Whether the container has only just come back from an exit that was no crash. */
+  isRecovering(slot: SlotPlan): boolean;
   tried(slot: SlotPlan): boolean;
   pulling(slot: SlotPlan): boolean;
   /** The download progress of the container's image. Undefined once the download has succeeded. */
@@ -208,6 +210,7 @@ function containerView(
   const restarted = `restarted ${restarts} time${restarts === 1 ? "" : "s"} without running stably`;
   if (container.phase === "running") {
     const view: SlotView = wanted.healthCheck === undefined ? { state: "running" } : healthView(container);
+    if (view.state === "running" && facts.isRecovering(slot)) return { state: "pending", reason: "ContainerStarting" };
     if (restarts === 0 || view.state === "failed") return view;
     return { state: "restarting", reason: "ContainerRestarts", error: restarted };
   }

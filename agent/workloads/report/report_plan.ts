@@ -21,7 +21,7 @@ import type { StatusPublisher } from "./status_publisher.ts";
 
 interface ReportParts {
   readonly survey: Pick<ContainerSurvey, "digestOf">;
-  readonly restarts: Pick<RestartCounts, "recentOf" | "totalOf">;
+  readonly restarts: Pick<RestartCounts, "isRecovering" | "recentOf" | "totalOf">;
   readonly upkeepAttempts: Pick<SlotAttempts, "failureOf" | "tried">;
   readonly changes: Pick<DeploymentChanges, "attempts" | "isTooLate" | "records" | "trials">;
   readonly images: Pick<FetchedImages, "limitOn">;
@@ -51,6 +51,7 @@ function servingFacts({ puller, pullReports, restarts, survey, upkeepAttempts }:
     failureOf: (slot) => upkeepAttempts.failureOf(slot),
     restartsOf: (slot) => restarts.recentOf(slot),
     allRestartsOf: (slot) => restarts.totalOf(slot),
+    isRecovering: (slot) => restarts.isRecovering(slot),
     tried: (slot) => upkeepAttempts.tried(slot),
     pulling: ({ key, wanted }) => wanted !== undefined && puller.state(key, wanted.image)?.kind === "pulling",
     pullOf: ({ wanted }) => wanted && pullReports.progressOf(wanted.image),

@@ -1,0 +1,158 @@
+import { assert, assertEquals, assertLess } from "@std/assert";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import {
+  app,
+  deploy,
+  desire,
+  idOf,
+  reboot,
+  runs,
+  storyTest,
+  until,
+  view,
+} from "../../../testing/agent/workload_stories.ts";
+import type { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
+import { LABELS } from "../container_labels.ts";
+
+/** Both api and worker use db, but only api says so. */
+function stack(db = "1", api = "1", worker = "1", ofApi: Partial<WorkloadContainer> = {}): WorkloadContainer[] {
+  return [app("db", db), app("api", api, undefined, { dependsOn: [{ name: "db" }], ...ofApi }), app("worker", worker)];
+}
+
+function test(title: string, story: (world: WorkloadWorld) => Promise<void>): void {
+  storyTest(title, async (world) => {
+    await world.clock.advance(120_000);
+    await story(world);
+  }, stack());
+}
+
+/** Lets the named containers exit in each second in which they run. @returns the number of exits */
+async function exitFor({ clock, engine }: WorkloadWorld, seconds: number, ...names: string[]): Promise<number> {
+  let exits = 0;
+  for (let second = 0; second < seconds; second++) {
+    await clock.advance(1_000);
+    for (const { id, labels, phase } of engine.all) {
+      if (phase !== "running" || !names.includes(labels[LABELS.container] ?? "")) continue;
+      engine.restart(id);
+      exits++;
+    }
+  }
+  return exits;
+}
+
+const failures = ({ life }: WorkloadWorld) => life.shown.filter((line) => line.includes("failed"));
+
+function restart({ life }: WorkloadWorld, target: { container?: string }) {
+  return life.loop.restart({ deployment: "web-1", ...target }, 10_000, new AbortController().signal);
+}
+
+function boot(world: WorkloadWorld): void {
+  const { desiredState } = world;
+  reboot(world);
+  world.desiredState = desiredState;
+  world.begin();
+}
+
+const EVENTS: Record<string, (world: WorkloadWorld) => unknown> = {
+  "a release of the server": (world) => desire(world, stack("2")),
+  "a release of the server and its dependant": (world) => desire(world, stack("2", "2")),
+  "a restart of the server": (world) => void restart(world, { container: "db" }),
+  "a boot": boot,
+  "a boot in which a second agent process takes over": async (world) => {
+    boot(world);
+    await world.clock.advance(2_000);
+    await world.end();
+    world.begin();
+  },
+};
+
+for (const [event, happen] of Object.entries(EVENTS)) {
+  test(`clients that exit after ${event} are slowed down, but have not crashed`, async (world) => {
+    await happen(world);
+    assertLess(await exitFor(world, 55, "api", "worker"), 55);
+    await world.clock.advance(60_000);
+    assertEquals([failures(world), view(world)?.phase, runs(world).length], [[], "ready", 3]);
+    assertEquals(world.kept.downtimes, undefined);
+  });
+
+  test(`a client that exits more than a minute after ${event} has crashed`, async (world) => {
+    await happen(world);
+    await world.clock.advance(60_000);
+    await exitFor(world, 1, "api");
+    await until(world, "ContainerRestarts");
+  });
+
+  test(`a server that exits after ${event} has crashed`, async (world) => {
+    await happen(world);
+    await world.clock.advance(10_000);
+    await exitFor(world, 1, "db");
+    await until(world, "ContainerRestarts");
+  });
+}
+
+storyTest("a dependant that exits while a first deployment starts has not crashed", async (world) => {
+  await exitFor(world, 20, "api");
+  await world.clock.advance(60_000);
+  assertEquals([failures(world), view(world)?.phase], [[], "ready"]);
+}, stack());
+
+test("a rollback excuses the clients for a minute of its own", async (world) => {
+  desire(world, stack("2", "2"));
+  await exitFor(world, 75, "api");
+  assertEquals([view(world)?.serving, runs(world).includes("db 1")], ["restored", true]);
+  await exitFor(world, 30, "api", "worker");
+  await world.clock.advance(60_000);
+  assertEquals([view(world)?.healthy, runs(world)], [true, ["api 1", "db 1", "worker 1"]]);
+});
+
+test("a server that breaks its untouched client is never ready, and is rolled back", async (world) => {
+  const shown = world.life.shown.length;
+  desire(world, stack("2"));
+  for (let second = 0; second < 180 && view(world)?.reason !== "RolledBack"; second++) await exitFor(world, 1, "api");
+  assertEquals(view(world)?.reason, "RolledBack");
+  assert(!world.life.shown.slice(shown).includes("web-1 ready"));
+});
+
+for (
+  const [who, name, next] of [
+    ["whose server is unchanged", "api", stack("1", "2")],
+    ["that names no server", "worker", stack("2", "1", "2")],
+    ["without a restart policy", "api", stack("2", "2", "1", { restartPolicy: "no" })],
+  ] as const
+) {
+  test(`a new container ${who} fails its trial at its first exit`, async (world) => {
+    desire(world, next);
+    await world.clock.advance(1_000);
+    world.engine.exit(idOf(world, `${name}_next`), 1);
+    await until(world, "failed", 2_000);
+  });
+}
+
+test("neither a server's crash nor a restart of the agent excuses a client", async (world) => {
+  await world.end();
+  world.begin();
+  await exitFor(world, 1, "db", "api");
+  await until(world, "failed");
+  assertEquals(view(world)?.containers.map(({ state }) => state), ["restarting", "restarting", "running"]);
+});
+
+test("a ready deployment stays ready through excused exits", async (world) => {
+  await deploy(world, stack("2"));
+  const shown = [...world.life.shown];
+  await exitFor(world, 30, "api");
+  await world.clock.advance(60_000);
+  assertEquals(world.life.shown, shown);
+});
+
+test("a requested restart succeeds although a dependant exits until its server listens", async (world) => {
+  const answer = restart(world, {});
+  await exitFor(world, 6, "api");
+  assertEquals((await answer).problem, undefined);
+});
+
+test("a dependant that has yet to start does not excuse its server", async (world) => {
+  world.engine.broken.set("web-1.api", "no such file");
+  await restart(world, { container: "api" });
+  await exitFor(world, 1, "db");
+  await world.until("the crash", () => view(world)?.containers[0]?.reason === "ContainerRestarts", 60_000);
+});
