@@ -9,6 +9,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { absencesSince } from "./absences.ts";
 import { isIntermittent } from "./intermittent.ts";
 import { extraSilenceMs } from "./liveness.ts";
+import { rebootDueMs } from "./ordered_reboot.ts";
 
 /**
  * How long a device must be online after a change, in ms, before the change is no longer blamed if it goes silent. An
@@ -57,9 +58,10 @@ export function comebackAfter(
   for (const { fromMs, untilMs } of absencesSince(status, changedAtMs)) {
     const { backAtMs = changedAtMs, hourEndsMs = changedAtMs + SOON_AFTER_MS, probationEndsMs = 0 } = comeback ?? {};
     if (fromMs > Math.max(hourEndsMs + extraMs, probationEndsMs)) return undefined;
-    lastedMs = Math.max(lastedMs, fromMs - backAtMs);
-    // `lastedMs` is 0 if the device was already offline when the change was sent. The change is then not the cause, so
-    // the device needs no probation.
+    const wasOrdered = untilMs <= (rebootDueMs(status, fromMs) ?? -Infinity);
+    if (!wasOrdered) lastedMs = Math.max(lastedMs, fromMs - backAtMs);
+    // `lastedMs` is 0 if the device was already offline when the change was sent, or if a task rebooted it. The change
+    // is then not the cause, so the device needs no probation.
     const probationMs = lastedMs === 0 ? 0 : probationAfter(lastedMs) + extraMs;
     comeback = {
       leftAtMs: fromMs,

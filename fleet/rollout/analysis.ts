@@ -21,7 +21,7 @@ import {
 } from "./groups.ts";
 import { holdRule, type Problem } from "./holds.ts";
 import type { Member } from "./sample.ts";
-import { fellSilent, hasFailedByChange, isOffAsUsual, isOnProbation, type Silence, type Target } from "./target.ts";
+import { fellSilent, hasFailedByChange, isExpectedBack, isOnProbation, type Silence, type Target } from "./target.ts";
 
 /** A change is blamed if devices with it fail more than this many times as often as devices without it. */
 const UNLIKE_FACTOR = 2;
@@ -160,8 +160,7 @@ function judgeCrashes(
 }
 
 /**
- * Returns the devices that went offline soon after they installed the change, except those that are usually off at this
- * hour.
+ * Returns the devices that went offline soon after they installed the change, except those that are expected back.
  *
  * If offline devices have already stopped the rollout, the result includes those that only just came back. Otherwise
  * the rollout would resume as soon as someone rebooted the hung devices. The change would then spread until those
@@ -170,7 +169,7 @@ function judgeCrashes(
 function silentAmong(changed: readonly Member[], { hold }: RolloutRecord, { nowMs }: RolloutFacts): Member[] {
   const isHeld = hold?.reason === "DevicesSilent";
   return changed.filter(([, target]) =>
-    (fellSilent(target, 0) && !isOffAsUsual(target, nowMs)) || (isHeld && isOnProbation(target, nowMs))
+    (fellSilent(target, 0) && !isExpectedBack(target, nowMs)) || (isHeld && isOnProbation(target, nowMs))
   );
 }
 
@@ -183,7 +182,7 @@ function judgeSilence(
   if (silent.length === 0) return undefined;
   const { change: { title }, nowMs, overdueMs } = facts;
   const counted = new Set(silent);
-  const expected = changed.filter((member) => counted.has(member) || !isOffAsUsual(member[1], nowMs));
+  const expected = changed.filter((member) => counted.has(member) || !isExpectedBack(member[1], nowMs));
   // Normally the change is suspected when over a tenth of its devices go offline. After the last wave (the `Observing`
   // phase), over half must go offline. By then, too few unchanged devices remain to show how many would go offline
   // anyway.
@@ -246,13 +245,13 @@ function fewDying(dying: number, changed: number): number | undefined {
 
 /**
  * Measures how many devices went offline in a period. `size` counts the devices that were online at `fromMs`, and `hit`
- * those of them that were offline by `toMs`. Devices that are routinely switched off at this hour are skipped.
+ * those of them that were offline by `toMs`. Devices that are expected back are skipped.
  */
 function silenceAmong(devices: Iterable<Silence>, fromMs: number, toMs: number, nowMs: number): Share {
   const share = { size: 0, hit: 0 };
   for (const device of devices) {
     const { extraSilenceMs, silentSinceMs = Infinity } = device;
-    if (silentSinceMs < fromMs || isOffAsUsual(device, nowMs)) continue;
+    if (silentSinceMs < fromMs || isExpectedBack(device, nowMs)) continue;
     share.size++;
     if (silentSinceMs - extraSilenceMs <= toMs) share.hit++;
   }

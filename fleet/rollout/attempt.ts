@@ -6,7 +6,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import type { Canary } from "../../contracts/rollouts/rollout_record.ts";
-import { hasFailedByChange, isOffAsUsual, type Process, type Target } from "./target.ts";
+import { hasFailedByChange, isExpectedBack, type Process, type Target } from "./target.ts";
 
 /**
  * How many heartbeats a device's soak (trial period) lasts by default. One would be too few, because it could arrive
@@ -99,11 +99,11 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
 
 /**
  * Whether a device has made no progress with a change for an hour. Two cases never count as late: the device is online
- * and already runs the change, or it is switched off at its usual hours.
+ * and already runs the change, or it is offline but expected back.
  */
 export function isLate(target: Target, nowMs: number): boolean {
   const { isOnline, silentSinceMs, stage, toldAtMs } = target;
-  if ((isOnline && stage === "done") || isOffAsUsual(target, nowMs)) return false;
+  if ((isOnline && stage === "done") || isExpectedBack(target, nowMs)) return false;
   // Count from when the device was sent the change, or last made progress with it (`toldAtMs`). That time can be
   // missing, because a retry of the rollout skips devices that already have the change. Then count from when the device
   // fell silent.

@@ -18,7 +18,7 @@ import { isRollback, type RolloutFacts } from "./change.ts";
 import { listedIn } from "./gate.ts";
 import type { Problem } from "./holds.ts";
 import type { Member } from "./sample.ts";
-import { isCanary, isImpaired, isOffAsUsual, isPresent, type Target, type Targets } from "./target.ts";
+import { isCanary, isExpectedBack, isImpaired, isPresent, type Target, type Targets } from "./target.ts";
 
 /** Says how a device was retired, in words that complete "canary NAME …". Undefined if it is not retired. */
 export function retirementText(retired: DeviceSpec["retired"]): string | undefined {
@@ -91,7 +91,7 @@ function holdOf(result: Result, target: Target, { change, nowMs }: RolloutFacts)
   if (result === "restarted") return ["CanaryRestarted", `restarted ${change.processText}`];
   if (result === "rebooted") return ["CanaryRestarted", "rebooted more than once during its soak"];
   if (result === "withdrawn") return ["CanaryWithdrawn", "is on hold"];
-  if (isOffAsUsual(target, nowMs)) return undefined;
+  if (isExpectedBack(target, nowMs)) return undefined;
   if (!isOnline) return ["CanarySilent", "has stopped sending heartbeats"];
   if (stage === "incapable") return ["CanaryIncapable", problem];
   if (!isLate(target, nowMs)) return undefined;

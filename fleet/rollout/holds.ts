@@ -8,7 +8,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import { bounded, instantAt } from "../../contracts/core/formats.ts";
 import type { HoldReason, RolloutHold } from "../../contracts/rollouts/rollout_record.ts";
 import { isIntermittent } from "../liveness/intermittent.ts";
-import { isOffAsUsual, isTrying, type Target, type Targets } from "./target.ts";
+import { isExpectedBack, isTrying, type Target, type Targets } from "./target.ts";
 
 /**
  * How long the alert for a stopped rollout stays urgent after its devices report healthy again, in ms. An agent reports
@@ -107,7 +107,7 @@ function nextUrgentUntil(
 ): string | undefined {
   if (!HOLD_RULES[problem.reason].isUrgent) return undefined;
   const devices = problem.devices.flatMap((id) => targets.get(id) ?? []);
-  const isMissed = (target: Target) => !target.isOnline && !isIntermittent(target) && !isOffAsUsual(target, nowMs);
+  const isMissed = (target: Target) => !target.isOnline && !isIntermittent(target) && !isExpectedBack(target, nowMs);
   if (devices.some((target) => target.fault === "crash" || isMissed(target))) return undefined;
   const isHarmless = problem.reason === "DevicesSilent" && devices.every(isIntermittent);
   return hold?.urgentUntil ?? instantAt(isHarmless ? nowMs : nowMs + URGENT_AFTER_RECOVERY_MS);

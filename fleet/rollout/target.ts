@@ -13,6 +13,7 @@ import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/tasks/task_run.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
 import { type Comeback, SOON_AFTER_MS } from "../liveness/exposure.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
+import { rebootDueMs } from "../liveness/ordered_reboot.ts";
 
 export { SOON_AFTER_MS };
 
@@ -92,6 +93,8 @@ export interface Target {
   readonly silentSinceMs: number | undefined;
   /** When the device is expected back, if it is usually off at this time, such as overnight. See `usuallyBackByMs`. */
   readonly backByMs?: number | undefined;
+  /** When the device is overdue, if it is offline because a task has rebooted it. */
+  readonly rebootDueMs?: number | undefined;
   /** How much longer than usual it takes to notice that the device is silent. Metered devices send fewer heartbeats. */
   readonly extraSilenceMs: number;
   readonly heartbeatAtMs: number | undefined;
@@ -143,7 +146,12 @@ export function silenceOf({ creationTimestamp }: StoredMetadata, status: DeviceS
   // enrollment, enrolling many devices at once would look like an outage.
   const isNew = status?.liveness === "Unknown" && sinceMs - Date.parse(creationTimestamp) < HEARTBEAT_INTERVAL_MS;
   const silentSinceMs = isNew ? 0 : sinceMs || undefined;
-  return { silentSinceMs, backByMs: usuallyBackByMs(status), extraSilenceMs: extraSilenceMs(status) };
+  return {
+    silentSinceMs,
+    backByMs: usuallyBackByMs(status),
+    rebootDueMs: rebootDueMs(status, sinceMs),
+    extraSilenceMs: extraSilenceMs(status),
+  };
 }
 
 /**
@@ -155,14 +163,14 @@ export function agentChangedAtMs({ upgrade }: Pick<DeviceStatus, "upgrade"> = {}
   return upgrade.phase === "complete" || !isTerminalPhase(upgrade.phase) ? Date.parse(upgrade.updatedAt) : undefined;
 }
 
-export type Silence = Pick<Target, "silentSinceMs" | "backByMs" | "extraSilenceMs">;
+export type Silence = Pick<Target, "silentSinceMs" | "backByMs" | "rebootDueMs" | "extraSilenceMs">;
 
 /**
- * Whether the device is off at a time when it usually is, such as overnight. Such silence counts neither for nor
- * against a change.
+ * Whether the device is off at its usual hours or for a reboot that a task ordered, and is not overdue. Such silence
+ * counts neither for nor against a change.
  */
-export function isOffAsUsual({ backByMs = -Infinity }: Silence, nowMs: number): boolean {
-  return nowMs < backByMs;
+export function isExpectedBack({ backByMs = -Infinity, rebootDueMs = -Infinity }: Silence, nowMs: number): boolean {
+  return nowMs < Math.max(backByMs, rebootDueMs);
 }
 
 export function hasFailedByChange({ fault }: Target): boolean {

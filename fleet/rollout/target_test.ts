@@ -13,6 +13,6 @@ Deno.test("a device that has yet to send its first heartbeat did not fall silent
   assertEquals(silentSinceMs("Unknown", 1_000), 0);
   assertEquals([silentSinceMs("Unknown", 200_000), silentSinceMs("Stale", 1_000)], [200_000, 1_000]);
   assertEquals(silentSinceMs("Online", 1_000), undefined);
-  // A change may keep a device from booting, so the silence after an ordered reboot counts like any other.
+  // A change may keep a device from booting, so an overdue reboot counts as silence from its start.
   assertEquals(silentSinceMs("Stale", 200_000, { rebootOrderedAt: new Date(1_000).toISOString() }), 200_000);
 });

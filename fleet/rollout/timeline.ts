@@ -55,6 +55,11 @@ export class Timeline {
     return this.#size - this.countFrom(untilMs + 1);
   }
 
+  /** How many events happened from `fromMs` to `toMs`, both included. */
+  countBetween(fromMs: number, toMs: number): number {
+    return this.countFrom(fromMs) - this.countFrom(toMs + 1);
+  }
+
   /** Finds the largest group of events that fits into `windowMs`. Only events from `fromMs` to `toMs` count. */
   largestBurst(windowMs: number, fromMs = -Infinity, toMs = Infinity): Burst | undefined {
     // This runs on every metrics scrape, so it must be fast. Each timestamp and its count are packed into one number

@@ -14,7 +14,7 @@ import { judgedContent, type RolloutFacts } from "./change.ts";
 import { areMany } from "./groups.ts";
 import { holdRule } from "./holds.ts";
 import { isAway, newCohort } from "./places.ts";
-import { fellSilent, hasFailedByChange, isImpaired, isOffAsUsual, isPresent, SOON_AFTER_MS } from "./target.ts";
+import { fellSilent, hasFailedByChange, isExpectedBack, isImpaired, isPresent, SOON_AFTER_MS } from "./target.ts";
 
 export type Phase = NonNullable<RolloutRecord["phase"]>;
 
@@ -144,7 +144,7 @@ function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, target
 function awaitsTimeOnline({ nowMs, targets }: RolloutFacts): boolean {
   const awaited = targets.values().filter((target) => {
     if (isPresent(target)) return nowMs < (target.comeback?.hourEndsMs ?? 0);
-    return isOffAsUsual(target, nowMs) && fellSilent(target, 0);
+    return isExpectedBack(target, nowMs) && fellSilent(target, 0);
   });
   return areMany({ hit: awaited.toArray().length, size: targets.size });
 }

@@ -15,7 +15,7 @@ import { withFirstName } from "../display/format.ts";
 import { judgeAttempt } from "./attempt.ts";
 import { type RolloutFacts, soakMsOf } from "./change.ts";
 import { gateOf } from "./gate.ts";
-import { isCanary, isOffAsUsual, isPresent, type Target } from "./target.ts";
+import { isCanary, isPresent, type Target } from "./target.ts";
 
 type Facts = Pick<RolloutFacts, "change" | "nowMs" | "overdueMs" | "targets">;
 
@@ -92,11 +92,11 @@ function isUnfinished(target: Target | undefined): boolean {
 
 /** Returns why a device could not make progress even if it were its turn, such as being offline. */
 function obstacleOf(target: Target, nowMs: number): Omit<Delay, "id"> | undefined {
-  const { backByMs, deferral, isOnHold, isOnline, stage, window } = target;
+  const { backByMs = -Infinity, deferral, isOnHold, isOnline, stage, window } = target;
   if (isOnHold) return { reason: "OnHold" };
   if (window !== undefined && window.opensMs > nowMs) return { reason: "Window", untilMs: window.opensMs };
   if (isOnline) return deferral !== undefined && stage !== "done" ? { reason: "Deferring" } : undefined;
-  return isOffAsUsual(target, nowMs) ? { reason: "OffAsUsual", untilMs: backByMs } : { reason: "Offline" };
+  return nowMs < backByMs ? { reason: "OffAsUsual", untilMs: backByMs } : { reason: "Offline" };
 }
 
 /**

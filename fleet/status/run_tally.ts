@@ -7,15 +7,13 @@
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import { hasDeviceHoldCondition } from "../devices/health.ts";
+import { REBOOT_OVERDUE_MS } from "../liveness/ordered_reboot.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
 import type { LeftOutDevice, TaskPlan } from "../ports/fleet_access.ts";
 import { type CommonTrait, Tally } from "../rollout/tally.ts";
 import { workloadOf } from "../tasks/registry.ts";
 import { type Absence, absenceOf } from "../tasks/targets.ts";
 import type { TaskWorkload } from "../tasks/workload.ts";
-
-/** A device that stays `rebooting` for longer than this is overdue, in ms. This leaves time for a file system check. */
-export const REBOOT_OVERDUE_MS = 20 * 60_000;
 
 /** Why a device did not report the result of its task before the deadline. */
 export type MissReason = "offline" | "revoked" | "unanswered" | "unfinished";

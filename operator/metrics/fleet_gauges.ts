@@ -154,9 +154,11 @@ function deploymentGauges({ deployments: { deployments, surveys }, nowMs }: Flee
 function runGauges({ nowMs, tasks }: FleetState): string[] {
   const reported = reportedRuns(tasks, nowMs);
   const targets = reported.flatMap(({ metadata: { name, uid }, status }) => {
-    if (status === undefined || isTerminalRun(status.phase)) return [];
+    if (status === undefined) return [];
     const { failed, released, succeeded, targets } = status;
     const overdueReboots = tasks.countOverdueReboots(uid, nowMs);
+    // A reboot task usually reaches its deadline before its reboots are overdue.
+    if (isTerminalRun(status.phase)) return overdueReboots === 0 ? [] : byState(name, { not_back: overdueReboots });
     const running = Math.max(0, released - succeeded - failed - overdueReboots);
     return byState(name, {
       waiting: targets - released,

@@ -32,6 +32,8 @@ interface DrainingRun {
   /** The devices to check next, to see whether their task request can be removed. */
   readonly due: Set<string>;
   readonly finished: Set<string>;
+  /** When each device that is still rebooting began to. */
+  readonly rebootingSinceMs: Map<string, number>;
   readonly late: { succeeded: number; failed: number };
   /** When to next look for task requests that have expired, on the monotonic clock. */
   ageCheckAtMs: number;
@@ -55,6 +57,11 @@ export class EndedRuns {
 
   onIntent({ deviceId, runId }: AttemptKey): void {
     this.#draining.get(runId)?.due.add(deviceId);
+  }
+
+  /** The devices of an ended run that have not reported the end of their reboot, and when each reboot began. */
+  rebootsOf(runId: string): Iterable<readonly [deviceId: string, sinceMs: number]> {
+    return this.#draining.get(runId)?.rebootingSinceMs ?? [];
   }
 
   onOrphanedPlan(runId: string): void {
@@ -208,12 +215,15 @@ export class EndedRuns {
     const { intents } = this.#context;
     const due = new Set(intents.of(runId).keys());
     const finished = new Set<string>();
+    const rebootingSinceMs = new Map<string, number>();
     const late = { succeeded: 0, failed: 0 };
     const results = new RunResults(this.#context, {
       runId,
       workload,
       lateFromMs,
-      onResult: (deviceId, result) => {
+      onResult: (deviceId, result, receivedAtMs) => {
+        if (result.kind === "accepted" && result.isRebooting) rebootingSinceMs.set(deviceId, receivedAtMs);
+        else rebootingSinceMs.delete(deviceId);
         if (result.kind === "accepted" || finished.has(deviceId)) return;
         finished.add(deviceId);
         if (result.isLate) late[result.kind]++;
@@ -221,7 +231,7 @@ export class EndedRuns {
       },
     });
     results.watch();
-    const run = { results, due, finished, late, ageCheckAtMs: 0 };
+    const run = { results, due, finished, rebootingSinceMs, late, ageCheckAtMs: 0 };
     this.#draining.set(runId, run);
     return run;
   }

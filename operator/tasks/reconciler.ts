@@ -101,6 +101,10 @@ export class RunReconciler {
     }
   }
 
+  get ended(): Pick<EndedRuns, "rebootsOf"> {
+    return this.#ended;
+  }
+
   progressOf(runId: string): RunProgress | undefined {
     return this.#active.get(runId)?.progress;
   }

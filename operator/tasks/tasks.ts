@@ -6,7 +6,8 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { TaskRun } from "../../contracts/tasks/task_run.ts";
-import { REBOOT_OVERDUE_MS } from "../../fleet/status/run_tally.ts";
+import { REBOOT_OVERDUE_MS } from "../../fleet/liveness/ordered_reboot.ts";
+import { SILENCE_URGENT_FOR_MS } from "../../fleet/status/outages.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
 import { absenceOf } from "../../fleet/tasks/targets.ts";
 import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
@@ -63,9 +64,17 @@ export class Tasks {
     return this.#context.runs.byId;
   }
 
-  /** Counts the devices of an active run that began to reboot and should have reported back by now. */
+  /**
+   * Counts the devices of a run that began to reboot and should have reported back by now. Once the run has ended, only
+   * the reboots that are recent enough to be urgent count.
+   */
   countOverdueReboots(runId: string, nowMs: number): number {
-    return this.#reconciler.progressOf(runId)?.rebootingBefore(nowMs - REBOOT_OVERDUE_MS) ?? 0;
+    const progress = this.#reconciler.progressOf(runId);
+    if (progress !== undefined) return progress.rebootingBefore(nowMs - REBOOT_OVERDUE_MS);
+    return [...this.#reconciler.ended.rebootsOf(runId)].filter(([id, sinceMs]) => {
+      const isRevoked = this.#context.fleet.device(id)?.device?.spec.retired?.revokedAt !== undefined;
+      return !isRevoked && nowMs - sinceMs > REBOOT_OVERDUE_MS && nowMs - sinceMs <= SILENCE_URGENT_FOR_MS;
+    }).length;
   }
 
   /**

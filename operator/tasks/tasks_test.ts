@@ -3,7 +3,7 @@ import { assert, assertEquals, assertMatch, assertNotEquals, assertObjectMatch }
 import { BUCKETS, runKey, systemUpgradeKey } from "../../contracts/buckets.ts";
 import { REBOOT_V1, UNKNOWN_BOOT } from "../../contracts/updater/reboot.ts";
 import { APT_FULL_UPGRADE_V1 } from "../../contracts/updater/system_upgrade.ts";
-import { REBOOT_OVERDUE_MS } from "../../fleet/status/run_tally.ts";
+import { REBOOT_OVERDUE_MS } from "../../fleet/liveness/ordered_reboot.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { RUN_NAME, SETTLE_S, TaskWorld } from "../../testing/operator/task_world.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
@@ -254,4 +254,17 @@ Deno.test("an offline canary counts as absent, but one that reboots only counts 
   assertEquals(tasks.absentCanaries(runId, nowMs), 1);
   assertEquals(tasks.countOverdueReboots(runId, nowMs + REBOOT_OVERDUE_MS - 1_000), 0);
   assertEquals(tasks.countOverdueReboots(runId, nowMs + REBOOT_OVERDUE_MS + 1_000), 1);
+});
+
+Deno.test("a reboot that outlasts its run counts as overdue for 12 hours, or until the device is back", async () => {
+  await using world = await TaskWorld.open(["d1", "d2"]);
+  await world.createRun();
+  const nowMs = world.clock.nowMs();
+  for (const id of ["d1", "d2"]) await world.report(id, "rebooting");
+  await world.advanceS(2 * 3_600);
+  await world.assertStatus({ phase: "Failed", reason: "DeadlineExceeded" });
+  const overdueAfter = (minutes: number) => world.tasks.countOverdueReboots(world.runId, nowMs + minutes * 60_000);
+  assertEquals([19, 21, 719, 721].map(overdueAfter), [0, 2, 2, 0]);
+  await world.report("d1", "succeeded");
+  assertEquals(overdueAfter(121), 1);
 });

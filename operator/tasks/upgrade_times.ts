@@ -2,7 +2,7 @@
  * Tracks these facts for each device:
  * * when a system upgrade last succeeded, and how many packages apt kept back (did not upgrade)
  * * when a system upgrade last changed any packages
- * * when a reboot task last took the device down
+ * * when a task last rebooted the device
  *
  * They come from task results, which expire. So the device controller copies them into the device's status.
  *
@@ -52,7 +52,7 @@ export class UpgradeTimes {
   recordAttempt(
     workload: TaskWorkload,
     deviceId: string,
-    { effects, result: { kind } }: ReportedAttempt,
+    { effects, result, result: { kind } }: ReportedAttempt,
     atMs: number,
   ): void {
     const isPatched = workload === systemUpgrade && kind === "succeeded" && !effects.lacksSources;
@@ -63,7 +63,8 @@ export class UpgradeTimes {
     }
     const hasEnded = kind === "succeeded" || kind === "failed";
     if (hasEnded && effects.hasChangedPackages) this.#recordIfLater(this.#changeAtMs, deviceId, atMs);
-    if (workload === reboot && kind === "accepted") this.#recordIfLater(this.#rebootAtMs, deviceId, atMs);
+    const isRebooting = result.kind === "accepted" && (workload === reboot || result.isRebooting);
+    if (isRebooting) this.#recordIfLater(this.#rebootAtMs, deviceId, atMs);
   }
 
   #recordIfLater(times: Map<string, number>, deviceId: string, atMs: number): void {

@@ -19,6 +19,7 @@ const ATTEMPTS: [title: string, TaskWorkload, TaskResult, TaskEffects, times: st
   ["an upgrade without any apt source", systemUpgrade, SUCCEEDED, { lacksSources: true }, []],
   ["an upgrade that failed while installing", systemUpgrade, FAILED, CHANGED, ["change"]],
   ["an upgrade that is still installing", systemUpgrade, ACCEPTED, CHANGED, []],
+  ["an upgrade that reboots", systemUpgrade, { kind: "accepted", isRebooting: true }, CHANGED, ["reboot"]],
   ["the start of a reboot", reboot, ACCEPTED, {}, ["reboot"]],
   ["the end of a reboot", reboot, SUCCEEDED, {}, []],
 ];
