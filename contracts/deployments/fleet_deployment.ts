@@ -16,6 +16,7 @@ import { containerName, type PodmanV0, podmanV0, PULL_POLICIES } from "../contai
 import { type AppliedPlacement, appliedPlacement, type RetainedDevices, retainedDevices } from "./removal.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "../resources/resource.ts";
 import { type RolloutStatus, rolloutStatus } from "../rollouts/rollout_record.ts";
+import { type LastOutage, lastOutage } from "../resources/last_outage.ts";
 import { described } from "../core/schema.ts";
 import { type DeviceValues, deviceValues, registryLogins } from "../containers/secrets.ts";
 import { waitForOffline } from "../resources/spec_fields.ts";
@@ -99,6 +100,7 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
     optional(integer(0)),
   ),
   outageSince: described("Since when enough targets have been unhealthy to count as an outage.", optional(instant)),
+  lastOutage: described("Its last outage, without any current downtime.", optional(lastOutage)),
   hasRun: described("Whether any of its workloads has ever been stable.", optional(flag)),
   lastError: described("Latest error of any target, with the device's id.", optional(detail)),
   lastFailure: described(
@@ -140,6 +142,7 @@ export type FleetDeploymentStatus = {
   readonly waiting?: number;
   readonly unhealthy?: number;
   readonly outageSince?: string;
+  readonly lastOutage?: LastOutage;
   readonly hasRun?: boolean;
   readonly lastError?: string;
   readonly lastFailure?: { readonly device: string; readonly serving?: "desired" | "previous" | "restored" | "none" };

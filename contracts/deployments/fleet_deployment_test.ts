@@ -103,6 +103,7 @@ pure("FleetDeployment validates every field", () => {
     waiting: 1,
     unhealthy: 1,
     outageSince: at,
+    lastOutage: { from: at, until: at, periods: 1, downMs: 0 },
     hasRun: true,
     lastFailure: { device: "device-1", serving: "restored" },
     rollout,

@@ -35,6 +35,7 @@ import {
 import { type DiskUse, diskUse } from "../devices/machine_health.ts";
 import { READINESS_STEPS, type ReadinessStep } from "../devices/readiness.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "../resources/resource.ts";
+import { type LastOutage, lastOutage } from "../resources/last_outage.ts";
 import { described } from "../core/schema.ts";
 import { writtenTime } from "../resources/spec_fields.ts";
 import { GOOD_BINARIES_MAX } from "../rollouts/wave_limits.ts";
@@ -185,7 +186,7 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
   systemUpgradedAt: described("When a system upgrade last succeeded on it.", optional(instant)),
   keptPackages: described("How many packages that upgrade kept back, besides phased updates.", optional(integer(1))),
   systemChangedAt: described("When a system upgrade last changed its packages, even if it failed.", optional(instant)),
-  rebootOrderedAt: described("When it last accepted the order of a reboot task.", optional(instant)),
+  rebootOrderedAt: described("When it last began a reboot that a task ordered.", optional(instant)),
   updaterVersion: described("The version of the updater.", optional(version)),
   packageProblem: described("Why the installed updater package has not taken over.", optional(detail)),
   capabilities: described("What the updater supports.", optional(list(shortText, CAPABILITIES_MAX))),
@@ -215,6 +216,7 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
       since: described("Since when the device has been installing, or down.", instant),
     })),
   ),
+  lastOutage: described("The last outage of its applications, without any current downtime.", optional(lastOutage)),
   heartbeatIntervalMs: described("The interval that its last heartbeat announced, if any.", optional(integer(1))),
   credentialsExpireAt: described("When the first of its credentials and certificates expires.", optional(instant)),
   fullDisks: described(
@@ -292,6 +294,7 @@ export type DeviceStatus = {
   readonly earlierAbsences?: { readonly from: string; readonly until: string }[];
   readonly shortAbsences?: { readonly from: string; readonly until: string }[];
   readonly applications?: { readonly reason: string; readonly since: string };
+  readonly lastOutage?: LastOutage;
   readonly heartbeatIntervalMs?: number;
   readonly credentialsExpireAt?: string;
   readonly fullDisks?: string[];

@@ -54,6 +54,7 @@ pure("a device's spec and status validate every field", () => {
     keptPackages: 100_000,
     systemChangedAt: time,
     rebootOrderedAt: time,
+    lastOutage: { from: time, until: time, periods: 1, downMs: 0 },
     sharedIdSince: time,
     fullDisks: ["/var"],
     diskNearlyFull: true,

@@ -112,9 +112,9 @@ function* sampleDevices(view: FleetView, nowMs: number): Generator<string> {
   if (burst !== undefined) yield* sampleSilent(burst.firstMs, burst.lastMs);
   yield* sampleSilent(0, nowMs);
   yield* view.down.failedDevices().take(PER_FINDING_MAX).map(([name]) => name);
-  const latestFirst = silentSites.toSorted((a, b) => b.together.firstMs - a.together.firstMs);
-  for (const { site, together } of latestFirst.slice(0, SAMPLED_DEVICES_MAX / PER_FINDING_MAX)) {
-    yield* sampleSilent(together.firstMs, together.lastMs, (device) => isSilentAt(device, site));
+  const latestFirst = silentSites.toSorted((a, b) => b.silent.firstMs - a.silent.firstMs);
+  for (const { silent, site } of latestFirst.slice(0, SAMPLED_DEVICES_MAX / PER_FINDING_MAX)) {
+    yield* sampleSilent(silent.firstMs, silent.lastMs, (device) => isSilentAt(device, site));
   }
 }
 

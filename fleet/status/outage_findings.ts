@@ -9,16 +9,20 @@ import { shell } from "../../lib/shell_command.ts";
 import { silentFromMs, timedState } from "../devices/device_state.ts";
 import { age, counted, NAMED_DEVICES_MAX, partialList, someNames } from "../display/format.ts";
 import { describeAction } from "../display/suggestions.ts";
+import { DOWN_URGENT_AFTER_MS, RECOVERED_AFTER_MS } from "../liveness/downtime.ts";
 import { INTERMITTENT_LABEL, INTERMITTENT_VALUE } from "../liveness/intermittent.ts";
 import { SITE_LABEL } from "../rollout/target.ts";
 import { changeLines, systemUpgradeLines } from "./change_lines.ts";
 import { failureLines, type Finding, instantOf, silenceLines, suggest } from "./finding.ts";
 import { bySite } from "./fleet_counts.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { DOWN_URGENT_AFTER_MS, type DownSite, lastDepartureMs, type Outages, type SilentSite } from "./outages.ts";
+import { type DownSite, lastDepartureMs, type Outages, type SilentSite } from "./outages.ts";
 
 const CATCHES_UP = "Each device catches up by itself when it reconnects";
 const STAYS_DOWN = "Devices retry where that can help, and otherwise stay down";
+export const STAYS_URGENT = `This stays urgent until the application has been up for ${
+  RECOVERED_AFTER_MS / 60_000
+} minutes`;
 const INTERMITTENT = `${INTERMITTENT_LABEL}=${INTERMITTENT_VALUE}`;
 
 export function outageFindings(view: FleetView, nowMs: number): Finding[] {
@@ -29,7 +33,8 @@ export function outageFindings(view: FleetView, nowMs: number): Finding[] {
   return [
     ...silentSites.map((site) => silentSiteFinding(site, view)),
     fleetSilenceFinding(outages, view, nowMs),
-    downSitesFinding(outages.downSites.toSorted(bySite), view),
+    intermittentFinding(outages, nowMs),
+    downSitesFinding(outages.downSites.toSorted(bySite), view, nowMs),
     otherDownFinding(view, nowMs),
   ].filter((finding) => finding !== undefined);
 }
@@ -38,18 +43,27 @@ export function isSilentAt(device: Device, site: string): boolean {
   return device.metadata.labels?.[SITE_LABEL] === site && silentFromMs(device) !== undefined;
 }
 
-function silentSiteFinding({ counts, isLate, isUrgent, site, together }: SilentSite, view: FleetView): Finding {
-  const what = isLate ? "are not back at their usual hour" : "fell silent together";
-  const advice = isLate
-    ? "They went off as usual, so check whether the site is open, then its power and network"
-    : `All stopped within ${age(together.lastMs - together.firstMs + 1_000)}, so check the site's power and network`;
+function silentSiteFinding({ counts, isUrgent, pattern, silent, site }: SilentSite, view: FleetView): Finding {
+  const { advice, what } = {
+    together: {
+      what: "fell silent together",
+      advice: `All stopped within ${
+        age(silent.lastMs - silent.firstMs + 1_000)
+      }, so check the site's power and network`,
+    },
+    late: {
+      what: "are not back at their usual hour",
+      advice: "They went off as usual, so check whether the site is open, then its power and network",
+    },
+    apart: { what: "are silent", advice: "No device there is online, so check the site's power and network" },
+  }[pattern];
   return {
     code: "SiteSilent",
     urgent: isUrgent,
     subject: `site/${site}`,
-    what: `${together.count} of ${counts.devices} devices ${what}`,
+    what: `${silent.count} of ${counts.devices} devices ${what}`,
     why: [...changeLines(view, (device) => isSilentAt(device, site)), advice],
-    since: instantOf(together.firstMs),
+    since: instantOf(silent.firstMs),
     next: CATCHES_UP,
     command: shell`fleetctl get devices -l ${SITE_LABEL}=${site}`,
   };
@@ -84,7 +98,7 @@ function fleetSilenceFinding(outages: Outages, view: FleetView, nowMs: number): 
       why: [
         ...evidenceLines(view, 0, nowMs),
         ...states.silences.size === 0
-          ? [`Even the devices labeled ${INTERMITTENT} should not all be away for a day`]
+          ? [`Even the devices labeled ${INTERMITTENT} should not all be away for four days`]
           : [],
         "Check NATS, its certificate, DNS and the firewall, then the devices' power and network",
       ],
@@ -109,6 +123,22 @@ function fleetSilenceFinding(outages: Outages, view: FleetView, nowMs: number): 
   };
 }
 
+/** Reports that all intermittent devices stay away, unless the whole fleet is reported as silent. */
+function intermittentFinding({ intermittent, isTotal }: Outages, nowMs: number): Finding | undefined {
+  if (intermittent === undefined || isTotal) return undefined;
+  const { isUrgent, sinceMs } = intermittent;
+  return {
+    code: "DevicesSilent",
+    urgent: isUrgent,
+    subject: "fleet",
+    what: `No device labeled ${INTERMITTENT} has been online for ${age(nowMs - sinceMs)}`,
+    why: ["Unless they are all out of use, check their mobile carrier, and whether NATS is reachable from outside"],
+    since: instantOf(sinceMs),
+    next: isUrgent ? CATCHES_UP : `${CATCHES_UP}. This becomes urgent after four days`,
+    command: shell`fleetctl get devices`,
+  };
+}
+
 /**
  * Returns lines that help explain an outage. The first lines count devices that are often switched off, but have not
  * come back when expected. The rest list recent installs on the devices that went silent at or after `fromMs`.
@@ -124,11 +154,13 @@ function evidenceLines(view: FleetView, fromMs: number, nowMs: number): string[]
 }
 
 /** One finding for all sites that are down, because a back end that fails takes every site down at once. */
-function downSitesFinding(sites: readonly DownSite[], view: FleetView): Finding | undefined {
+function downSitesFinding(sites: readonly DownSite[], view: FleetView, nowMs: number): Finding | undefined {
   const [first] = sites;
   if (first === undefined) return undefined;
   const names = new Set(sites.map(({ site }) => site));
   const down = sites.reduce((sum, { counts }) => sum + counts.down.size, 0);
+  const recovering = sites.reduce((sum, { counts }) => sum + counts.recovering(nowMs), 0);
+  const sinceMs = sites.reduce((firstMs, { counts }) => Math.min(firstMs, counts.down.firstMs ?? Infinity), Infinity);
   const devices = sites.reduce((sum, { counts }) => sum + counts.devices, 0);
   const offline = sites.reduce((sum, { counts }) => sum + counts.offline, 0);
   const where = sites.length === 1 ? "" : ` at ${sites.length} sites: ${someNames([...names])}`;
@@ -138,16 +170,16 @@ function downSitesFinding(sites: readonly DownSite[], view: FleetView): Finding 
     code: "SiteDown",
     urgent: true,
     subject: sites.length === 1 ? `site/${first.site}` : "fleet",
-    what: `An application is down on ${down} of ${devices} devices${where}`,
+    what: `An application ${recovering === 0 ? "is" : "keeps going"} down on ${
+      down + recovering
+    } of ${devices} devices${where}`,
     why: [
       ...offline === 0 ? [] : [`${counted(offline, "other device")} there went offline`],
       ...changeLines(view, isDownThere),
       "Those devices are online, so check their containers and the services that the containers need",
     ],
-    since: instantOf(
-      sites.reduce((firstMs, { counts }) => Math.min(firstMs, counts.down.firstMs ?? Infinity), Infinity),
-    ),
-    next: STAYS_DOWN,
+    since: down === 0 ? undefined : instantOf(sinceMs),
+    next: recovering === 0 ? STAYS_DOWN : STAYS_URGENT,
     command: shell`fleetctl get devices -l ${SITE_LABEL}=${first.site} --containers`,
   };
 }

@@ -9,17 +9,14 @@ import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import type { Burst } from "../rollout/timeline.ts";
 import type { StateCounts } from "./state_counts.ts";
 
-/** How long devices must stay down before the alert is urgent, in ms. The delay gives their own retries a chance. */
-export const DOWN_URGENT_AFTER_MS = 15 * 60_000;
 /** How long devices must stay silent before it is urgent, in ms: longer than a device or its router takes to reboot. */
 const SILENCE_URGENT_AFTER_MS = 10 * 60_000;
 /** How long an alert about silent devices stays urgent, in ms. After half a day, people have had time to see it. */
 export const SILENCE_URGENT_FOR_MS = 12 * 3_600_000;
-/**
- * How long the whole fleet can be offline without an urgent alert, in ms, if the last devices to go were intermittent.
- * Intermittent devices carry a label that says that they are expected to disconnect.
- */
-const ALL_AWAY_URGENT_AFTER_MS = 86_400_000;
+/** How long all intermittent devices, such as vehicles, can be offline before that is reported, in ms. */
+const ALL_AWAY_REPORTED_AFTER_MS = 86_400_000;
+/** How long all intermittent devices can be offline before that is urgent, in ms. It allows for a long weekend. */
+const ALL_AWAY_URGENT_AFTER_MS = 4 * 86_400_000;
 /**
  * Devices across the fleet must go silent within this many ms of each other to count as one outage. Otherwise unrelated
  * everyday failures would add up to an outage.
@@ -38,13 +35,19 @@ export const FLEET_SILENT_PERCENT = 5;
  */
 export const DEPLOYMENT_FAILING_PERCENT = 10;
 
-/** A site where most devices fell silent together. */
+/** A site where most devices are silent. */
 export interface SilentSite {
   readonly site: string;
   readonly counts: StateCounts;
-  readonly together: Burst;
-  /** Whether most of the silent devices were switched off at their usual hour, but are now late coming back. */
-  readonly isLate: boolean;
+  /** The silent devices that make up the outage. */
+  readonly silent: Burst;
+  /**
+   * How the devices fell silent:
+   * * `together`: within a few minutes.
+   * * `late`: most were switched off at their usual hour, and have not come back.
+   * * `apart`: at different times, and no device of the site is online.
+   */
+  readonly pattern: "together" | "late" | "apart";
   readonly isUrgent: boolean;
 }
 
@@ -54,6 +57,14 @@ export interface DownSite {
   readonly counts: StateCounts;
 }
 
+/** An absence of all the devices that are labeled as intermittent. Devices on hold do not count. */
+export interface IntermittentSilence {
+  readonly devices: number;
+  /** When the last of them went offline. */
+  readonly sinceMs: number;
+  readonly isUrgent: boolean;
+}
+
 export interface Outages {
   readonly silentSites: readonly SilentSite[];
   readonly downSites: readonly DownSite[];
@@ -61,13 +72,14 @@ export interface Outages {
   readonly burst: Burst | undefined;
   /**
    * How many of the devices that went silent together (`burst`) no single site's outage can explain. It is their number
-   * minus the silent devices of the site with the largest urgent outage.
+   * minus the largest part of them that belongs to one site with an urgent outage.
    */
   readonly scattered: number;
   /** Whether so many devices went silent across sites that the control plane is the likely cause. */
   readonly isCentral: boolean;
   /** Whether no device is online, although some should be. */
   readonly isTotal: boolean;
+  readonly intermittent: IntermittentSilence | undefined;
 }
 
 /** Finds the outages of sites and of the whole fleet. Sites come in no particular order. */
@@ -76,26 +88,85 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
   const silentSites: SilentSite[] = [];
   const downSites: DownSite[] = [];
   for (const [site, counts] of sites) {
-    const { devices, down, silenceLags, silences, usualReturns } = counts;
-    const isMost = (count: number) => count >= URGENT_DEVICES_MIN && 2 * count > devices;
-    if (!isMost(silences.size - counts.offAsUsual(nowMs) + down.size)) continue;
-    const windowMs = SITE_SILENT_WINDOW_MS + (silenceLags.lastMs ?? 0);
-    const together = silences.largestBurst(windowMs);
-    if (together !== undefined && isMost(together.count)) {
-      const isLate = 2 * usualReturns.size > together.count;
-      const isUrgent = together.firstMs >= fromMs && together.firstMs <= toMs;
-      if (!isLate || together.lastMs <= nowMs) silentSites.push({ site, counts, together, isLate, isUrgent });
+    const affected = counts.silences.size - counts.offAsUsual(nowMs) + counts.down.size + counts.recovering(nowMs);
+    if (!isMostOf(counts, affected)) continue;
+    const windowMs = SITE_SILENT_WINDOW_MS + (counts.silenceLags.lastMs ?? 0);
+    const silences = [suddenSilence(counts, windowMs, nowMs), completeSilence(counts, nowMs)].filter((one) =>
+      one !== undefined
+    );
+    const silence = silences.find(({ isUrgent }) => isUrgent) ?? silences[0];
+    if (silence !== undefined) {
+      silentSites.push({ site, counts, ...silence });
       continue;
     }
-    const newlySilent = silences.largestBurst(windowMs, fromMs, toMs)?.count ?? 0;
-    if (isMost(down.countUntil(nowMs - DOWN_URGENT_AFTER_MS) + newlySilent)) downSites.push({ site, counts });
+    const newlySilent = counts.silences.largestBurst(windowMs, fromMs, toMs)?.count ?? 0;
+    const down = counts.urgentlyDown(nowMs);
+    if (down > 0 && isMostOf(counts, down + newlySilent)) downSites.push({ site, counts });
   }
   const burst = fleet.silences.largestBurst(FLEET_SILENT_WINDOW_MS, fromMs, toMs);
-  const urgentSites = silentSites.filter(({ isUrgent }) => isUrgent);
-  const atOneSite = urgentSites.reduce((most, { counts }) => Math.max(most, counts.silences.size), 0);
-  const scattered = Math.max(0, (burst?.count ?? 0) - atOneSite);
-  const isCentral = areMany(scattered, fleet.devices, FLEET_SILENT_PERCENT);
-  return { silentSites, downSites, burst, scattered, isCentral, isTotal: isTotalSilence(fleet, nowMs) };
+  const scattered = burst === undefined ? 0 : countScattered(burst, silentSites);
+  return {
+    silentSites,
+    downSites,
+    burst,
+    scattered,
+    isCentral: areMany(scattered, fleet.devices, FLEET_SILENT_PERCENT),
+    isTotal: isTotalSilence(fleet, nowMs),
+    intermittent: intermittentSilence(fleet, nowMs),
+  };
+}
+
+type SiteSilence = Omit<SilentSite, "site" | "counts">;
+
+/** Detects that most of a site's devices have fallen silent within `windowMs`. */
+function suddenSilence(site: StateCounts, windowMs: number, nowMs: number): SiteSilence | undefined {
+  const silent = site.silences.largestBurst(windowMs);
+  if (silent === undefined || !isMostOf(site, silent.count)) return undefined;
+  const isLate = 2 * site.usualReturns.size > silent.count;
+  if (isLate && silent.lastMs > nowMs) return undefined;
+  const ageMs = nowMs - silent.firstMs;
+  const isUrgent = ageMs >= SILENCE_URGENT_AFTER_MS && ageMs <= SILENCE_URGENT_FOR_MS;
+  return { silent, pattern: isLate ? "late" : "together", isUrgent };
+}
+
+/**
+ * Detects that no device of a site is online and most are silent, however far apart they fell silent. For example, when
+ * a shop's router fails at night, its servers are missed at once, but its tills only in the morning.
+ */
+function completeSilence(site: StateCounts, nowMs: number): SiteSilence | undefined {
+  if (site.online > 0) return undefined;
+  const toMs = nowMs - SILENCE_URGENT_AFTER_MS;
+  const silent = site.silences.largestBurst(Infinity, -Infinity, toMs);
+  if (silent === undefined || !isMostOf(site, silent.count)) return undefined;
+  // A device that was online minutes ago may only be rebooting. A device that has just missed its usual hour has been
+  // off for long, so it must not interrupt an alert.
+  const justLeft = site.silences.countBetween(toMs + 1, nowMs) - site.usualReturns.countBetween(toMs + 1, nowMs);
+  if (justLeft > 0) return undefined;
+  return { silent, pattern: "apart", isUrgent: nowMs - silent.lastMs <= SILENCE_URGENT_FOR_MS };
+}
+
+function isMostOf(site: StateCounts, count: number): boolean {
+  return areMany(count, site.devices, 50);
+}
+
+function countScattered({ count, firstMs, lastMs }: Burst, sites: readonly SilentSite[]): number {
+  const urgentSites = sites.filter(({ isUrgent }) => isUrgent);
+  const explained = urgentSites.map(({ counts }) => counts.silences.countBetween(firstMs, lastMs));
+  return count - explained.reduce((a, b) => Math.max(a, b), 0);
+}
+
+/**
+ * Detects that no intermittent device has been online for a day. Other devices say nothing about them, because they
+ * often use another network. One or two intermittent devices among others are too few to judge.
+ */
+function intermittentSilence(fleet: StateCounts, nowMs: number): IntermittentSilence | undefined {
+  const devices = fleet.intermittentReturns.size;
+  if (devices === 0 || fleet.intermittentOnline > 0) return undefined;
+  const hasOthers = fleet.online + fleet.silences.size > 0;
+  if (hasOthers && devices < URGENT_DEVICES_MIN) return undefined;
+  const sinceMs = lastDepartureMs(fleet);
+  if (nowMs - sinceMs < ALL_AWAY_REPORTED_AFTER_MS) return undefined;
+  return { devices, sinceMs, isUrgent: nowMs - sinceMs >= ALL_AWAY_URGENT_AFTER_MS };
 }
 
 /**
@@ -108,7 +179,7 @@ function isTotalSilence(fleet: StateCounts, nowMs: number): boolean {
   const departureMs = lastDepartureMs(fleet);
   if (nowMs - Math.max(lastSilenceMs, departureMs) < SILENCE_URGENT_AFTER_MS) return false;
   // Devices labeled as intermittent are expected to be offline at times. If only such devices were among the last to go
-  // silent, wait a day before reporting an outage. If an always-on device was among the last, report it now.
+  // silent, wait four days before reporting an outage. If an always-on device was among the last, report it now.
   return lastSilenceMs >= departureMs - FLEET_SILENT_WINDOW_MS || nowMs - departureMs >= ALL_AWAY_URGENT_AFTER_MS;
 }
 
@@ -129,7 +200,7 @@ interface DeploymentStates {
 
 /**
  * Whether a deployment has an outage. Either it is down on many of its targets, or it once ran well and is now down on
- * all of them. The outage becomes urgent after 15 minutes ({@link DOWN_URGENT_AFTER_MS}).
+ * all of them. `fleet/liveness/downtime.ts` decides when the outage is urgent.
  */
 export function isDeploymentOut({ bestState, down, hasRun = false, targets }: DeploymentStates): boolean {
   return areMany(down, targets, DEPLOYMENT_FAILING_PERCENT) || (down > 0 && hasRun && bestState === "down");

@@ -97,13 +97,67 @@ Deno.test("a deployment that has run is out on one device, unless another target
   }
 });
 
-Deno.test("intermittent devices are listed after a week, and urgent only if no device was online for a day", async () => {
-  assertEquals(await codesOf([9, silentFor(20), VEHICLE], [1, {}]), []);
-  assertEquals(await codesOf([9, silentFor(7 * DAY - 1), VEHICLE], [1, {}]), []);
-  assertEquals(await codesOf([9, silentFor(7 * DAY + 20), VEHICLE], [1, {}]), ["DevicesSilent"]);
-  assertEquals(await codesOf([9, silentFor(DAY - 1), VEHICLE]), []);
-  assertEquals(await codesOf([9, silentFor(DAY), VEHICLE]), ["DevicesSilent!"]);
-  assertEquals(await codesOf([9, silentFor(60), VEHICLE], [1, silentFor(30 * DAY)]), ["DevicesSilent"]);
+Deno.test("a site stays urgent for 15 minutes after a repeated outage of most of its devices", async () => {
+  const upFor = (minutes: number, periods: number) => ({
+    lastOutage: { from: ago(60 * MINUTE_MS), until: ago(minutes * MINUTE_MS), periods, downMs: 15 * MINUTE_MS },
+  });
+  assertEquals(await codesOf([3, upFor(14, 2), SHOP]), ["SiteDown!"]);
+  assertEquals(await codesOf([3, upFor(15, 2), SHOP]), []);
+  assertEquals(await codesOf([3, upFor(1, 1), SHOP]), []);
+  assertEquals(await codesOf([2, upFor(1, 2), SHOP], [1, { ...upFor(5, 1), ...downFor(0) }, SHOP]), ["SiteDown!"]);
+});
+
+Deno.test("a site with no device online is urgent from 10 minutes to 12 hours after the last fell silent", async () => {
+  const isUrgent = async (...groups: Devices[]) =>
+    (await codesOf([1, {}], [2, silentFor(2 * DAY), SHOP], ...groups)).includes("SiteSilent!");
+  for (const [minutes, expected] of [[9, false], [10, true], [720, true], [721, false]] as const) {
+    const last: Devices = [1, silentFor(minutes), SHOP];
+    assertEquals(await isUrgent(last), expected);
+    assertEquals(await isUrgent(last, [1, silentFor(2 * DAY), SHOP]), expected);
+    assertEquals(await isUrgent(last, [1, {}, SHOP]), false);
+  }
+  assertEquals(await isUrgent([1, silentFor(60), SHOP], [1, silentFor(3), SHOP]), false);
+});
+
+Deno.test("excused devices do not make a site without online devices urgent, until they are late", async () => {
+  const lateFor = (minutes: number) => ({
+    ...silentFor(600),
+    absences: [2, 1].map((days) => ({
+      from: ago((days * DAY + 600) * MINUTE_MS),
+      until: ago((days * DAY + 90 + minutes) * MINUTE_MS),
+    })),
+  });
+  const isUrgent = async (...groups: Devices[]) =>
+    (await codesOf([1, {}], [2, silentFor(400), SHOP], ...groups)).includes("SiteSilent!");
+  assertEquals(await isUrgent([1, { ...silentFor(20), ...ON_HOLD }, SHOP]), false);
+  assertEquals(await isUrgent([1, silentFor(20), { ...VEHICLE, ...SHOP }]), false);
+  assertEquals(await isUrgent([2, lateFor(-1), SHOP]), false);
+  assertEquals(await isUrgent([2, lateFor(10), SHOP]), true);
+  assertEquals(await isUrgent([1, lateFor(20), SHOP], [1, lateFor(5), SHOP]), true);
+  assertEquals(await isUrgent([1, lateFor(20), SHOP], [3, lateFor(-60), SHOP]), false);
+});
+
+Deno.test("a site that went silent earlier does not explain devices that fall silent elsewhere", async () => {
+  const codes = await codesOf([1, {}], [2, silentFor(400), SHOP], [1, silentFor(200), SHOP], [3, silentFor(20)]);
+  assertEquals(codes, ["DevicesSilent!"]);
+});
+
+Deno.test("single intermittent devices are listed after a week", async () => {
+  assertEquals(await codesOf([9, silentFor(7 * DAY - 1), VEHICLE], [1, {}, VEHICLE]), []);
+  assertEquals(await codesOf([9, silentFor(7 * DAY + 20), VEHICLE], [1, {}, VEHICLE]), ["DevicesSilent"]);
+});
+
+Deno.test("the absence of all intermittent devices can wait after a day, and is urgent after four", async () => {
+  const verdicts = [[DAY - 1, ""], [DAY, "DevicesSilent"], [4 * DAY - 1, "DevicesSilent"], [
+    4 * DAY,
+    "DevicesSilent!",
+  ]] as const;
+  for (const [minutes, expected] of verdicts) {
+    assertEquals((await codesOf([1, silentFor(minutes), VEHICLE])).join(), expected);
+    assertEquals((await codesOf([3, silentFor(minutes), VEHICLE], [1, {}])).join(), expected);
+    assertEquals(await codesOf([2, silentFor(minutes), VEHICLE], [1, {}]), []);
+  }
+  assert(!(await codesOf([9, silentFor(3 * DAY), VEHICLE], [1, silentFor(30 * DAY)])).includes("DevicesSilent!"));
 });
 
 Deno.test("an intermittent device does not delay the page when the other devices fall silent too", async () => {

@@ -174,8 +174,14 @@ Deno.test("a site is silent if most of it stopped together, and urgent from 10 m
     assertEquals(await codes(fleetOf([3, silentFor(minutes), site], [2, {}, site])), `SiteSilent${mark}`);
   }
   assertEquals(await codes(fleetOf([3, silentFor(20), site], [3, {}, site], [60])), "DevicesSilent");
-  assertEquals(await codes(fleetOf([2, silentFor(20), site], [1, silentFor(25), site], [60])), "SiteSilent!");
-  assertEquals(await codes(fleetOf([2, silentFor(20), site], [1, silentFor(26), site], [60])), "DevicesSilent");
+  assertEquals(
+    await codes(fleetOf([2, silentFor(20), site], [1, silentFor(25), site], [1, {}, site], [60])),
+    "SiteSilent!",
+  );
+  assertEquals(
+    await codes(fleetOf([2, silentFor(20), site], [1, silentFor(26), site], [1, {}, site], [60])),
+    "DevicesSilent",
+  );
 });
 
 Deno.test("a sudden silence across the fleet is one urgent finding", async () => {

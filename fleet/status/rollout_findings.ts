@@ -5,12 +5,14 @@
  */
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { LastOutage } from "../../contracts/resources/last_outage.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
-import { counted, toKebabCase } from "../display/format.ts";
-import { devicesAction, hint, rolloutAction, type SuggestedAction } from "../display/suggestions.ts";
+import { age, counted, toKebabCase } from "../display/format.ts";
+import { describeAction, devicesAction, hint, rolloutAction, type SuggestedAction } from "../display/suggestions.ts";
 import { failureLogsAction } from "../devices/logs_command.ts";
+import { continuedOutage, isOutageUrgent } from "../liveness/downtime.ts";
 import { problemText } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
 import { isRolledBack, upText } from "../deployments/rolled_back.ts";
@@ -29,7 +31,8 @@ import {
 import type { FleetView } from "./fleet_view.ts";
 import { changeTitle, remedyHint, rolloutHoldFinding, rolloutHoldOf } from "./rollout_hold_findings.ts";
 import { deploymentObstacles, releaseObstacles } from "./obstacle_findings.ts";
-import { DOWN_URGENT_AFTER_MS, isDeploymentOut } from "./outages.ts";
+import { STAYS_URGENT } from "./outage_findings.ts";
+import { isDeploymentOut } from "./outages.ts";
 
 /** The period over which a release's recent failure rate is measured, in ms. */
 export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
@@ -116,7 +119,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   if (status === undefined) return;
   const tally = view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid);
   const failingSince = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
-  const outage = unhealthyFinding(deployment, view, failingSince, nowMs);
+  const outage = recoveringFinding(deployment, view, nowMs) ?? unhealthyFinding(deployment, view, failingSince, nowMs);
   // In these three states, counts such as `status.failed` do not describe the deployment's current spec. So report only
   // unhealthy devices, because they are a problem whatever spec they run.
   if (["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return yield* outage ? [outage] : [];
@@ -161,6 +164,29 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   }, logs);
 }
 
+/** The finding for a deployment that is between the periods of a repeated, urgent outage. */
+function recoveringFinding(deployment: FleetDeployment, view: FleetView, nowMs: number): Finding | undefined {
+  const { metadata: { name }, status } = deployment;
+  if (status?.lastOutage === undefined || status.outageSince !== undefined) return undefined;
+  if (!isOutageUrgent(status, nowMs)) return undefined;
+  const { lastOutage, rollout, targets, unhealthy = 0 } = status;
+  const isOlderThanChange = Date.parse(lastOutage.from) < Date.parse(rollout?.startedAt ?? "");
+  const remedy = remedyHint(deployment, view, isOlderThanChange ? "earlier" : "unknown");
+  return {
+    code: "DeploymentFailing",
+    urgent: true,
+    subject: `deployment/${name}`,
+    what: "It keeps going down",
+    why: [downtimeLine(lastOutage), `At the moment it is unhealthy on ${unhealthy} of ${counted(targets, "device")}`],
+    since: lastOutage.from,
+    ...suggestWithNext(describeAction("deployment", name), hint`${STAYS_URGENT}${remedy}`),
+  };
+}
+
+function downtimeLine({ downMs, periods }: LastOutage): string {
+  return `It has recovered ${periods === 1 ? "once" : `${periods} times`}, after a total of ${age(downMs)} of downtime`;
+}
+
 /**
  * The finding for a deployment that is unhealthy on some devices. Undefined if it is unhealthy on none.
  *
@@ -184,22 +210,25 @@ function unhealthyFinding(
   // `tally.unhealthy` covers the unhealthy ones. Prefer `tally`, because it also knows what its devices have in common.
   // Use `tally.unhealthy` if the counts show that the two sets differ.
   const causes = unhealthy > status.failed || unhealthy < (tally?.failed.size ?? 0) ? tally?.unhealthy : tally;
-  const isOlderThanChange = Date.parse(status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
+  const earlier = continuedOutage(status);
+  const isOlderThanChange =
+    Date.parse(earlier?.from ?? status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
   const isOut = status.outageSince !== undefined || isDeploymentOut({ down: unhealthy, targets: status.targets });
   // The suggested remedy must not blame the latest change outright. Some unhealthy devices may have been failing before
   // the change, and others may not have received it.
   const remedy = remedyHint(deployment, view, isOlderThanChange ? "earlier" : "unknown");
   return withLogs({
     code: "DeploymentFailing",
-    urgent: isOut && nowMs - Date.parse(since ?? "") >= DOWN_URGENT_AFTER_MS,
+    urgent: isOut && isOutageUrgent({ outageSince: since, lastOutage: earlier }, nowMs),
     subject: `deployment/${name}`,
     what: `It is unhealthy on ${unhealthy} of ${counted(status.targets, "device")}`,
     why: [
       ...failureLines(causes, status.lastError),
       ...areDownloadsFailing(causes) ? [NONE_SERVE] : [],
       ...systemUpgradeLines(view, tally?.unhealthy),
+      ...earlier === undefined ? [] : [downtimeLine(earlier)],
     ],
-    since,
+    since: earlier?.from ?? since,
     ...suggestWithNext(devicesAction("deployment", name, "unhealthy"), hint`${RETRIES}${remedy}`),
   }, exampleLogs(name, causes));
 }

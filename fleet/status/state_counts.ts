@@ -5,9 +5,12 @@
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
+import { downtimeOf } from "../devices/applications.ts";
 import { type DeviceState, timedState } from "../devices/device_state.ts";
 import { isSilent } from "../devices/health.ts";
 import { USUAL_HOURS_SLACK_MS } from "../liveness/absences.ts";
+import { outageTimes } from "../liveness/downtime.ts";
+import { isIntermittent } from "../liveness/intermittent.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
 import { Timeline } from "../rollout/timeline.ts";
 
@@ -16,9 +19,10 @@ export type DevicesByState = Readonly<Record<DeviceState, number>>;
 export class StateCounts {
   devices = 0;
   online = 0;
+  intermittentOnline = 0;
   /** How many devices have reported before and are not online now, whether or not that is expected. */
   offline = 0;
-  /** For each device in the `down` state, the time at which it entered that state. */
+  /** For each device in the `down` state, the time at which its outage began. */
   readonly down = new Timeline();
   /**
    * When each offline device starts to count as silent, that is, unexpectedly offline. Leaves out devices that are on
@@ -36,6 +40,10 @@ export class StateCounts {
    * ms. For example, a device on a metered link sends fewer heartbeats, so its silence is noticed later.
    */
   readonly silenceLags = new Timeline();
+  /** For each online device with an outage, when that outage becomes urgent. */
+  readonly #urgentFrom = new Timeline();
+  /** For each device that is up after a repeated outage, when that outage stops being urgent. */
+  readonly #urgentUntil = new Timeline();
   readonly #states = { up: 0, down: 0, silent: 0, excused: 0 };
 
   /** Adds a device to the counts if `by` is 1, or takes it out again if `by` is -1. */
@@ -44,16 +52,35 @@ export class StateCounts {
     const { excuse, fromMs, state } = timedState(device);
     this.devices += by;
     this.#states[state] += by;
-    if (status?.liveness === "Online") this.online += by;
+    if (status?.liveness === "Online") this.#addOnline(device, by);
     if (status !== undefined && isSilent(status)) this.offline += by;
-    if (fromMs === undefined) return;
-    if (state === "down") return this.down.add(fromMs, by);
+    if (fromMs === undefined || state === "down") return;
     if (excuse === "intermittent") return this.intermittentReturns.add(fromMs, by);
     this.silences.add(fromMs, by);
     if (excuse === "usualHours") this.usualReturns.add(fromMs, by);
     // A site's devices are normally switched on one after another. If the site fails overnight, they therefore become
     // overdue at different times. Allow for that spread, so that their silence is still recognized as one outage.
     this.silenceLags.add(excuse === "usualHours" ? USUAL_HOURS_SLACK_MS : extraSilenceMs(status), by);
+  }
+
+  #addOnline({ metadata, status }: Device, by: 1 | -1): void {
+    this.online += by;
+    if (isIntermittent(metadata)) this.intermittentOnline += by;
+    const outage = outageTimes(downtimeOf(status));
+    if (outage === undefined) return;
+    this.#urgentFrom.add(outage.urgentFromMs, by);
+    if (outage.urgentUntilMs === Infinity) this.down.add(Date.parse(outage.since), by);
+    else this.#urgentUntil.add(outage.urgentUntilMs, by);
+  }
+
+  /** How many online devices have an urgent outage, including those that are {@link recovering}. */
+  urgentlyDown(nowMs: number): number {
+    return this.#urgentFrom.countUntil(nowMs) - this.#urgentUntil.countUntil(nowMs);
+  }
+
+  /** How many devices are up after a repeated outage, but have not been up for long enough to end it. */
+  recovering(nowMs: number): number {
+    return this.#urgentUntil.countFrom(nowMs + 1);
   }
 
   byState(nowMs: number): DevicesByState {

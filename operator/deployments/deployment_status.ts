@@ -9,6 +9,7 @@ import { workloadProblems } from "../../contracts/containers/workload_rules.ts";
 import { type ConditionInput, nextConditions, stalledCondition } from "../../fleet/resources/conditions.ts";
 import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import type { DeviceState } from "../../fleet/devices/device_state.ts";
+import { nextLastOutage } from "../../fleet/liveness/downtime.ts";
 import { isDeploymentOut } from "../../fleet/status/outages.ts";
 import { removalConditions } from "../../fleet/deployments/removal_advice.ts";
 import { rolloutConditions } from "../../fleet/rollout/conditions.ts";
@@ -49,6 +50,7 @@ export function nextDeploymentStatus(
     // missing field would look like a status from an older version of the operator.
     unhealthy: unhealthy + failed > 0 ? unhealthy : undefined,
     outageSince: isOut ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined,
+    lastOutage: nextLastOutage(previous ?? {}, isOut, nowMs),
     hasRun: hasRun || undefined,
     lastError: facts.tally?.lastError,
     lastFailure: last && defined({ device: last.device, serving: last.serving }),

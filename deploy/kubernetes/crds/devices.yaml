@@ -292,7 +292,7 @@ spec:
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                   format: date-time
                 rebootOrderedAt:
-                  description: When it last accepted the order of a reboot task. A UTC time such as 2026-01-31T12:00:00.000Z.
+                  description: When it last began a reboot that a task ordered. A UTC time such as 2026-01-31T12:00:00.000Z.
                   type: string
                   minLength: 1
                   maxLength: 24
@@ -513,6 +513,41 @@ spec:
                       maxLength: 24
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                       format: date-time
+                lastOutage:
+                  description: The last outage of its applications, without any current downtime.
+                  type: object
+                  required:
+                    - from
+                    - until
+                    - periods
+                    - downMs
+                  properties:
+                    from:
+                      description: When its first period of downtime began. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
+                    until:
+                      description: When its last period of downtime ended. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
+                    periods:
+                      description: How many periods of downtime it had, less than 15 minutes apart. At least 1.
+                      type: integer
+                      format: int64
+                      minimum: 1
+                      maximum: 9007199254740991
+                    downMs:
+                      description: The total length of those periods.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
                 heartbeatIntervalMs:
                   description: The interval that its last heartbeat announced, if any. At least 1.
                   type: integer

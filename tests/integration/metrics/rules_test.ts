@@ -1,10 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import {
-  DEPLOYMENT_FAILING_PERCENT,
-  DOWN_URGENT_AFTER_MS,
-  FLEET_SILENT_PERCENT,
-} from "../../../fleet/status/outages.ts";
+import { DEPLOYMENT_FAILING_PERCENT, FLEET_SILENT_PERCENT } from "../../../fleet/status/outages.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../../fleet/devices/advice.ts";
+import { DOWN_URGENT_AFTER_MS } from "../../../fleet/liveness/downtime.ts";
 import { URGENT_DEVICES_MIN } from "../../../fleet/rollout/tally.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "../../../fleet/status/control_plane_findings.ts";
 import {

@@ -4,6 +4,7 @@
  * @module
  */
 import { assert, assertEquals, assertMatch } from "@std/assert";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { BUILDS, specOf } from "./changes.ts";
 import { GROUP } from "./truth.ts";
 import { World } from "./world.ts";
@@ -42,6 +43,10 @@ class Shop extends World {
     return [...this.machines.values()].filter(({ runs }) => runs.deployment?.content === content).length;
   }
 
+  async urgentCodes(): Promise<string[]> {
+    return (await this.status()).findings.filter(({ urgent }) => urgent).map(({ code }) => code);
+  }
+
   async until(what: string, isTrue: () => boolean): Promise<void> {
     const endMs = this.nowMs() + 900_000;
     while (!isTrue() && this.nowMs() < endMs) await this.tick();
@@ -71,19 +76,48 @@ Deno.test("devices that turn unhealthy after half a year cost a workload neither
 
 Deno.test("an application that is down on both of two devices is urgent, also across a restart of the operator", async () => {
   await using shop = await Shop.after(2, 2, [1]);
-  const urgent = async () => (await shop.status()).findings.filter(({ urgent }) => urgent).map(({ code }) => code);
   const applications = async () => (await shop.store.get("Device", "till-0"))?.status?.applications;
   for (const machine of shop.machines.values()) machine.isUnhealthy = true;
   await shop.run(840);
   const before = await applications();
-  assertEquals([await urgent(), before?.reason], [[], "Unhealthy"]);
+  assertEquals([await shop.urgentCodes(), before?.reason], [[], "Unhealthy"]);
   await shop.skip(0);
   await shop.startOperator();
   await shop.run(180);
-  assertEquals([await urgent(), await applications()], [["DeploymentFailing"], before]);
+  assertEquals([await shop.urgentCodes(), await applications()], [["DeploymentFailing"], before]);
   for (const machine of shop.machines.values().take(1)) machine.isUnhealthy = false;
   await shop.run(120);
-  assertEquals([await urgent(), await applications()], [[], undefined]);
+  assertEquals([await shop.urgentCodes(), await applications()], [[], undefined]);
+});
+
+Deno.test("health checks that fail for ten minutes in twelve stay urgent until 15 good minutes have passed", async () => {
+  await using shop = await Shop.after(2, 3, [1]);
+  for (const id of shop.machines.keys()) await shop.command(`label device ${id} site=harbour`);
+  const urgentAfter = async (minutes: number, isUnhealthy: boolean) => {
+    for (const machine of shop.machines.values()) machine.isUnhealthy = isUnhealthy;
+    await shop.run(minutes * 60);
+    return await shop.urgentCodes();
+  };
+  assertEquals([await urgentAfter(10, true), await urgentAfter(2, false)], [[], []]);
+  await shop.skip(0);
+  await shop.startOperator();
+  assertEquals(await urgentAfter(10, true), ["DeploymentFailing", "SiteDown"]);
+  assertEquals(await urgentAfter(14, false), ["DeploymentFailing", "SiteDown"]);
+  assertEquals(await urgentAfter(3, false), []);
+});
+
+Deno.test("the reboot of a system upgrade counts against a new version only once it is overdue", async () => {
+  await using shop = await Shop.after(2, 3, [1]);
+  const hold = async () => (await shop.resource("deployment"))?.status?.rollout?.hold?.reason;
+  await shop.deploy(2);
+  await shop.run(300);
+  await shop.store.create("TaskRun", { name: "patch", labels: {}, spec: runSpec() });
+  await shop.until("not all reboot", () => shop.machines.values().every(({ isRebooting }) => isRebooting));
+  for (const machine of shop.machines.values()) machine.hasNetwork = false;
+  await shop.run(19 * 60);
+  assertEquals(await hold(), undefined);
+  await shop.run(4 * 60);
+  assertEquals(await hold(), "DevicesSilent");
 });
 
 Deno.test("devices that are set up and then shipped raise no alarm over an old workload", async () => {

@@ -143,14 +143,14 @@ function vehicles(dice: Dice, size = 4): Calendar {
     ],
   }));
   const mishaps = busyDays.flatMap((day): Mishap[] => {
-    const blackout = period(day + 2, 12, 30);
+    const blackout = period(day + 2, 12, 4 * 24 + 6);
     return [
       { title: "the back end is down", unhealthy: devices, ...outage(day, 10, 2) },
       {
         title: "no vehicle can connect",
         offline: devices,
         ...blackout,
-        urgentFrom: blackout.from + DAY + URGENT_AFTER,
+        urgentFrom: blackout.from + 4 * DAY + URGENT_AFTER,
       },
       { title: "a vehicle is in the workshop", offline: dice.some(1, devices), ...period(day + 4, 0, 9 * 24) },
     ];

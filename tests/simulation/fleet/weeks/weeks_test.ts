@@ -9,7 +9,7 @@ const SEED = 1;
 const FLEETS = [
   { name: "three servers", plan: CALENDARS.servers, days: 7, outages: 4 },
   { name: "a shop with Sundays and a holiday", plan: (dice: Dice) => CALENDARS.shops(dice, 1), days: 25, outages: 6 },
-  { name: "intermittent vehicles", plan: (dice: Dice) => CALENDARS.vehicles(dice, 1), days: 7, outages: 2 },
+  { name: "intermittent vehicles", plan: (dice: Dice) => CALENDARS.vehicles(dice, 1), days: 11, outages: 2 },
 ];
 
 for (const { days, name, outages, plan } of FLEETS) {
