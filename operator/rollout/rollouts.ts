@@ -232,7 +232,12 @@ export class Rollouts<R extends StagedResource> {
     // Set a timer for when a routinely switched-off device is due back, because no event fires if it stays offline.
     const dueBack = awaited?.find(({ reason }) => reason === "OffAsUsual")?.until;
     const dueBackMs = dueBack === undefined ? null : Date.parse(dueBack) - nowMs;
-    return soonest(nextStepMs(record, facts, pollMs), dueBackMs, await afterwards?.() ?? null);
+    return soonest(
+      nextStepMs(record, facts, pollMs),
+      dueBackMs,
+      nextOverdueRebootMs(facts),
+      await afterwards?.() ?? null,
+    );
   }
 
   /**
@@ -398,6 +403,15 @@ function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, tar
   const maySoak = record.phase === "Waves" && soakingIn(record).length > 0;
   if (isAwaited || maySoak || hold !== undefined) return Math.max(pollMs, overdueMs / 3);
   return record.phase === "Observing" ? Math.max(overdueMs, Date.parse(stableAt ?? "") + OBSERVATION_MS - nowMs) : null;
+}
+
+/** The ms until the next ordered reboot is overdue, or null. No event fires if the device stays offline. */
+function nextOverdueRebootMs({ nowMs, targets }: RolloutFacts): number | null {
+  let firstMs = Infinity;
+  for (const { rebootDueMs = -Infinity } of targets.values()) {
+    if (rebootDueMs > nowMs) firstMs = Math.min(firstMs, rebootDueMs);
+  }
+  return firstMs === Infinity ? null : firstMs - nowMs;
 }
 
 /**
