@@ -29,7 +29,7 @@ inhibit_rules:
     ]
     target_matchers: [alertname=~"HarmonyFleetReconcileFailing|HarmonyFleetScheduleLate|HarmonyFleetReleaseStuck"]
     equal: [job]
-  - source_matchers: [alertname=~"HarmonyFleetDevicesSilent|HarmonyFleetSiteSilent"]
+  - source_matchers: [alertname=~"HarmonyFleetDevicesSilent|HarmonyFleetIntermittentDevicesSilent|HarmonyFleetSiteSilent"]
     target_matchers: [finding="DevicesSilent"]
     equal: [job]
   - source_matchers: [alertname="HarmonyFleetReleaseFailing"]

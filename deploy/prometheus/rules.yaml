@@ -35,6 +35,16 @@ groups:
           command: "journalctl -u fleet-operator"
           runbook: docs/troubleshooting/status.md#operatornotready
 
+      - alert: HarmonyFleetStatusesRefused
+        expr: max by (job) (harmony_fleet_statuses_refused) == 1
+        for: 10m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "Kubernetes refuses the statuses that fleet-operator writes, so an outage can go unseen"
+          command: "fleetctl status"
+          runbook: docs/troubleshooting/status.md#operatordown
+
       - alert: HarmonyFleetRestoreHold
         expr: max by (job) (harmony_fleet_operator_on_hold) == 1
         for: 10m
@@ -87,6 +97,26 @@ groups:
           summary: "No auth callout answers, so devices cannot log in"
           command: "journalctl -u fleet-callout"
           runbook: docs/troubleshooting/status.md#calloutdown
+
+      - alert: HarmonyFleetRevocationPending
+        expr: max by (job) (harmony_fleet_control_plane_finding{finding="RevocationPending"})
+        for: 2m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "A revoked device may still be connected"
+          command: "fleetctl status"
+          runbook: docs/troubleshooting/status.md#revocationpending
+
+      - alert: HarmonyFleetDevicesForgotten
+        expr: max by (job) (harmony_fleet_control_plane_finding{finding="DevicesForgotten"})
+        for: 2m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "NATS has lost the keys of some devices, so they cannot log in"
+          command: "fleetctl status"
+          runbook: docs/troubleshooting/status.md#devicesforgotten
 
       - alert: HarmonyFleetServerCertificateExpires
         expr: min by (job) (harmony_fleet_nats_certificate_expire_timestamp_seconds) - time() < 2 * 86400
@@ -164,21 +194,32 @@ groups:
           command: "fleetctl status"
           runbook: docs/troubleshooting/status.md#devicessilent
 
-      - alert: HarmonyFleetSiteSilent
-        expr: max by (job) (harmony_fleet_silent_sites) > 0
+      - alert: HarmonyFleetIntermittentDevicesSilent
+        expr: |
+          max by (job) (harmony_fleet_intermittent_devices_silent) == 1
+          unless max by (job) (harmony_fleet_all_devices_silent) == 1
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:
-          summary: "Most devices fell silent together at {{ $value }} of the sites"
+          summary: "No intermittent device has been online for four days"
+          command: "fleetctl status"
+          runbook: docs/troubleshooting/status.md#devicessilent
+
+      - alert: HarmonyFleetSiteSilent
+        expr: max by (job, site) (harmony_fleet_site_silent)
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "Most devices are silent at site {{ $labels.site }}"
           command: "fleetctl status"
           runbook: docs/troubleshooting/status.md#sitesilent
 
       - alert: HarmonyFleetSiteDown
-        expr: max by (job) (harmony_fleet_down_sites) > 0
+        expr: max by (job, site) (harmony_fleet_site_down)
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:
-          summary: "An application is down on most devices at {{ $value }} of the sites"
+          summary: "An application is down on most devices at site {{ $labels.site }}"
           command: "fleetctl status"
           runbook: docs/troubleshooting/status.md#sitedown
 
@@ -217,6 +258,17 @@ groups:
           command: "fleetctl deployment undo {{ $labels.deployment }}"
           runbook: docs/troubleshooting/status.md#dying-after-a-change
 
+      - alert: HarmonyFleetDevicesUnrecovered
+        expr: max by (job, resource) (harmony_fleet_unrecovered_devices) >= 3
+        # An undo takes a few minutes to reach the devices that still connect.
+        for: 5m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "An earlier change of {{ $labels.resource }} has left {{ $value }} devices down"
+          command: "fleetctl status"
+          runbook: docs/troubleshooting/status.md#dying-after-a-change
+
       - alert: HarmonyFleetReleaseFailing
         expr: |
           max by (job, release) (harmony_fleet_release_recent_devices{outcome="failed"}) >= 3
@@ -252,15 +304,12 @@ groups:
 
       - alert: HarmonyFleetDeploymentFailing
         expr: |
-          max by (job, deployment) (harmony_fleet_deployment_unhealthy_devices) >= 3
-          > 0.1 * sum by (job, deployment) (max by (job, deployment, state) (harmony_fleet_deployment_devices))
-          or max by (job, deployment) (harmony_fleet_deployment_unhealthy_devices)
-          and max by (job, deployment) (harmony_fleet_deployment_outage) == 1
-        for: 15m
+          max by (job, deployment) (harmony_fleet_deployment_unhealthy_devices)
+          and max by (job, deployment) (harmony_fleet_deployment_outage_urgent) == 1
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:
-          summary: "Deployment {{ $labels.deployment }} is unhealthy on {{ $value }} devices"
+          summary: "Deployment {{ $labels.deployment }} {{ if $value }}is unhealthy on {{ $value }} devices{{ else }}keeps going down{{ end }}"
           command: "fleetctl deployment devices {{ $labels.deployment }} --phase unhealthy"
           runbook: docs/troubleshooting/status.md#deploymentfailing
 
@@ -398,6 +447,19 @@ groups:
           summary: "{{ $labels.resource }} is not healthy ({{ $labels.finding }})"
           command: "fleetctl describe {{ $labels.resource }}"
           runbook: docs/troubleshooting/status.md#problems-of-a-resource
+
+      - alert: HarmonyFleetControlPlaneUnhealthy
+        expr: |
+          max by (job, finding) (
+            harmony_fleet_control_plane_finding{finding=~"BucketsUnavailable|DevicesWaiting|HeartbeatsInMemory|JoinsRefused|TokensUnconfirmed"}
+          )
+        for: 1h
+        keep_firing_for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The control plane needs attention ({{ $labels.finding }})"
+          command: "fleetctl status"
+          runbook: docs/troubleshooting/status.md#problems-of-the-control-plane
 
       - alert: HarmonyFleetUnreadable
         expr: max by (job) (harmony_fleet_unreadable_resources) > 0

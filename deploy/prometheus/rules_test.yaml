@@ -70,21 +70,33 @@ tests:
         eval_time: 0m
         exp_samples: [{ labels: '{job="one"}', value: 1 }]
 
-  - name: a site that is down pages at once, and a deployment that runs nowhere after 15 minutes
+  - name: each site has an alert of its own, however many operators report it
     interval: 1m
     input_series:
-      - { series: "harmony_fleet_down_sites", values: 1x15 }
-      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="out"}', values: 1x15 }
-      - { series: 'harmony_fleet_deployment_outage{deployment="out"}', values: 1x15 }
-      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="few"}', values: 1x15 }
-      - { series: 'harmony_fleet_deployment_outage{deployment="few"}', values: 0x15 }
+      - { series: 'harmony_fleet_site_down{site="airport",instance="a"}', values: 1x1 }
+      - { series: 'harmony_fleet_site_down{site="airport",instance="b"}', values: 1x1 }
+      - { series: 'harmony_fleet_site_down{site="harbour",instance="a"}', values: 1x1 }
     promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertname=~".*(SiteDown|DeploymentFailing)", alertstate="firing"})
-        eval_time: 14m
-        exp_samples: [{ labels: '{alertname="HarmonyFleetSiteDown"}', value: 1 }]
-      - expr: count by (deployment) (ALERTS{alertname="HarmonyFleetDeploymentFailing", alertstate="firing"})
-        eval_time: 15m
-        exp_samples: [{ labels: '{deployment="out"}', value: 1 }]
+      - expr: count by (site) (ALERTS{alertname="HarmonyFleetSiteDown", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: [{ labels: '{site="airport"}', value: 1 }, { labels: '{site="harbour"}', value: 1 }]
+
+  - name: a deployment pages as soon as the operator calls its outage urgent, even between two crashes
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="web"}', values: 9x19 0 }
+      - { series: 'harmony_fleet_deployment_outage_urgent{deployment="web"}', values: 0x19 1 }
+    alert_rule_test:
+      - alertname: HarmonyFleetDeploymentFailing
+        eval_time: 19m
+      - alertname: HarmonyFleetDeploymentFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { deployment: web, severity: page }
+            exp_annotations:
+              summary: Deployment web keeps going down
+              command: fleetctl deployment devices web --phase unhealthy
+              runbook: docs/troubleshooting/status.md#deploymentfailing
 
   - name: a hold for crashes pages only while the harm goes on
     interval: 1m
@@ -114,7 +126,7 @@ tests:
   - name: an alert outlasts a restart, and resolves 5 minutes after its cause
     interval: 1m
     input_series:
-      - { series: "harmony_fleet_silent_sites", values: 1 stale _ 1 0x10 }
+      - { series: 'harmony_fleet_site_silent{site="harbour"}', values: 1 stale _ 1 stale }
     promql_expr_test:
       - expr: count by (severity) (ALERTS{alertname="HarmonyFleetSiteSilent", alertstate="firing"})
         eval_time: 2m
@@ -230,27 +242,6 @@ tests:
       - expr: count by (run) (ALERTS{alertname="HarmonyFleetRebootsOverdue", alertstate="firing"})
         eval_time: 0m
         exp_samples: [{ labels: '{run="five"}', value: 1 }]
-
-  - name: a deployment must be unhealthy on 3 devices and more than 10% of its targets, whatever its progress
-    interval: 1m
-    input_series:
-      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="few"}', values: 2x15 }
-      - { series: 'harmony_fleet_deployment_devices{deployment="few",state="failed"}', values: 2x15 }
-      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="at"}', values: 3x15 }
-      - { series: 'harmony_fleet_deployment_devices{deployment="at",state="failed"}', values: 3x15 }
-      - { series: 'harmony_fleet_deployment_devices{deployment="at",state="ready"}', values: 27x15 }
-      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="over"}', values: 3x15 }
-      - { series: 'harmony_fleet_deployment_devices{deployment="over",state="failed"}', values: 1x15 }
-      - { series: 'harmony_fleet_deployment_devices{deployment="over",state="pending"}', values: 28x15 }
-      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="serving"}', values: 0x15 }
-      - { series: 'harmony_fleet_deployment_devices{deployment="serving",state="failed"}', values: 10x15 }
-    promql_expr_test:
-      - expr: count by (deployment) (ALERTS{alertname="HarmonyFleetDeploymentFailing", alertstate="firing"})
-        eval_time: 14m
-        exp_samples: []
-      - expr: count by (deployment) (ALERTS{alertname="HarmonyFleetDeploymentFailing", alertstate="firing"})
-        eval_time: 15m
-        exp_samples: [{ labels: '{deployment="over"}', value: 1 }]
 
   - name: a bucket must stay over 90% although it is swept
     interval: 1m

@@ -8,7 +8,6 @@ import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
@@ -18,13 +17,13 @@ import { timedState } from "../devices/device_state.ts";
 import type { RecentChange } from "../devices/recent_changes.ts";
 import { NAMED_DEVICES_MAX, withFirstName } from "../display/format.ts";
 import { ReleaseCounts } from "../releases/release_counts.ts";
-import type { StagedKind } from "../ports/resource_store.ts";
 import { Tally } from "../rollout/tally.ts";
 import { Timeline } from "../rollout/timeline.ts";
 import { type Finding, silenceStanding } from "./finding.ts";
 import { FleetCounts } from "./fleet_counts.ts";
 import { behindFromMs } from "./patch_counts.ts";
 import type { RunTally } from "./run_tally.ts";
+import type { HarmfulRollout } from "./unrecovered_devices.ts";
 
 /** Work that the operator should have done by now. It suggests that the operator is not running. */
 export interface OverdueWork {
@@ -76,7 +75,7 @@ export class FleetView {
    * The rollouts that were held because devices went offline or kept crashing, newest first, including those of deleted
    * resources.
    */
-  harmfulRollouts: readonly { readonly kind: StagedKind; readonly record: RolloutHistoryRecord }[] = [];
+  harmfulRollouts: readonly HarmfulRollout[] = [];
 
   /**
    * What each device installed shortly before it went offline or began to crash. Covers only a sample of such devices.

@@ -59,7 +59,6 @@ export interface DownSite {
 
 /** An absence of all the devices that are labeled as intermittent. Devices on hold do not count. */
 export interface IntermittentSilence {
-  readonly devices: number;
   /** When the last of them went offline. */
   readonly sinceMs: number;
   readonly isUrgent: boolean;
@@ -166,7 +165,13 @@ function intermittentSilence(fleet: StateCounts, nowMs: number): IntermittentSil
   if (hasOthers && devices < URGENT_DEVICES_MIN) return undefined;
   const sinceMs = lastDepartureMs(fleet);
   if (nowMs - sinceMs < ALL_AWAY_REPORTED_AFTER_MS) return undefined;
-  return { devices, sinceMs, isUrgent: nowMs - sinceMs >= ALL_AWAY_URGENT_AFTER_MS };
+  return { sinceMs, isUrgent: nowMs - sinceMs >= ALL_AWAY_URGENT_AFTER_MS };
+}
+
+/** How many devices the findings about silence cover. Intermittent devices count early if they all stay away. */
+export function countReportedSilent(fleet: StateCounts, nowMs: number): number {
+  const early = intermittentSilence(fleet, nowMs) === undefined ? 0 : fleet.intermittentReturns.countFrom(nowMs + 1);
+  return fleet.fallenSilent(nowMs) + early;
 }
 
 /**

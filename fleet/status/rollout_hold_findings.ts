@@ -4,19 +4,17 @@
  *
  * @module
  */
-import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { HISTORY_DEAD_MAX } from "../../contracts/core/limits.ts";
 import type { RolloutHold } from "../../contracts/rollouts/rollout_record.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { conditionOf } from "../resources/conditions.ts";
-import { hasDeviceHoldCondition, isSilent } from "../devices/health.ts";
+import { isSilent } from "../devices/health.ts";
 import { counted, someNames } from "../display/format.ts";
 import { workloadTitle } from "../display/images.ts";
 import { describeAction, devicesAction, type Hint, hint, rolloutAction } from "../display/suggestions.ts";
 import { targetCounts } from "../kinds/staged.ts";
-import { isIntermittent } from "../liveness/intermittent.ts";
 import { isPlacedOn } from "../resources/placement.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { dyingText, hasSucceeded, holdInForce } from "../rollout/conditions.ts";
@@ -36,7 +34,7 @@ import {
   suggestWithNext,
 } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { SILENCE_URGENT_FOR_MS } from "./outages.ts";
+import { countsAsUrgent, unrecoveredDevices } from "./unrecovered_devices.ts";
 
 const WORDS = {
   AgentRelease: { noun: "release", held: "ReleaseHeld", dying: "ReleaseDying" },
@@ -271,24 +269,19 @@ function withoutCause(line: string, { message }: RolloutHold): string {
 }
 
 /**
- * Reports devices that a past change has left offline or crashing. Undoing, retrying, replacing or deleting the change
- * clears the rollout's own warning, but does not bring those devices back. After {@link SILENCE_URGENT_FOR_MS}, they
- * are reported only as ordinary device problems.
+ * Reports devices that a past change has left offline or crashing.
  *
  * @param others Every other finding, so that no device is reported twice
  */
 export function unrecoveredDeviceFindings(view: FleetView, nowMs: number, others: readonly Finding[]): Finding[] {
   const findings: Finding[] = [];
-  for (const { kind, record: { died, end, name, podmanV0, version } } of view.harmfulRollouts) {
-    if (died === undefined || end === undefined || nowMs - Date.parse(died.at) > SILENCE_URGENT_FOR_MS) continue;
+  for (const { kind, record, record: { died, name, podmanV0, version } } of view.harmfulRollouts) {
+    if (died === undefined) continue;
     const { dying: code, noun } = WORDS[kind];
     const subject = `${noun}/${name}`;
-    const dead = died.devices.filter((id) => isUnrecovered(view.devices.get(id), version, Date.parse(died.at)));
-    // Intermittent devices are often offline anyway, so they make the finding urgent only if their agent keeps
-    // crashing.
-    const missed = dead.flatMap((id) => view.devices.get(id) ?? [])
-      .filter(({ metadata, status }) => !isIntermittent(metadata) || status?.restartingSince !== undefined);
-    const urgent = missed.length >= URGENT_DEVICES_MIN;
+    const unrecovered = unrecoveredDevices(record, (id) => view.devices.get(id), nowMs);
+    const dead = unrecovered.map(({ metadata }) => metadata.name);
+    const urgent = unrecovered.filter(countsAsUrgent).length >= URGENT_DEVICES_MIN;
     const isReported = [...others, ...findings]
       .some((other) => other.code === code && other.subject === subject && (other.urgent || !urgent));
     if (dead.length === 0 || isReported) continue;
@@ -307,14 +300,4 @@ export function unrecoveredDeviceFindings(view: FleetView, nowMs: number, others
     });
   }
   return findings;
-}
-
-function isUnrecovered(device: Device | undefined, version: string, diedByMs: number): boolean {
-  if (device?.status === undefined || device.spec.retired !== undefined || hasDeviceHoldCondition(device)) return false;
-  const { status, status: { agentVersion, livenessSince, restartingSince, upgrade } } = device;
-  if (agentVersion === version && restartingSince !== undefined) return true;
-  // Find when the device went offline. If it did so during an upgrade, use the time of its last upgrade report.
-  // `livenessSince` would give too late a time, because it is reset when the device is later marked `Lost`.
-  const since = upgrade === undefined || isTerminalPhase(upgrade.phase) ? livenessSince : upgrade.updatedAt;
-  return isSilent(status) && Date.parse(since) <= diedByMs;
 }

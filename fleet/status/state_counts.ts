@@ -73,6 +73,11 @@ export class StateCounts {
     else this.#urgentUntil.add(outage.urgentUntilMs, by);
   }
 
+  /** The latest time at which a device's outage became urgent, or 0. */
+  lastUrgentMs(nowMs: number): number {
+    return this.#urgentFrom.largestBurst(Infinity, -Infinity, nowMs)?.lastMs ?? 0;
+  }
+
   /** How many online devices have an urgent outage, including those that are {@link recovering}. */
   urgentlyDown(nowMs: number): number {
     return this.#urgentFrom.countUntil(nowMs) - this.#urgentUntil.countUntil(nowMs);

@@ -16,6 +16,7 @@ import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { isCanary } from "../../fleet/rollout/target.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
+import type { HarmfulRollout } from "../../fleet/status/unrecovered_devices.ts";
 import type { Position } from "../../lib/bus/position.ts";
 import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import type { Clock } from "../../lib/deadline.ts";
@@ -75,6 +76,8 @@ export class FleetCache {
   /** Devices with the canary label. */
   readonly canaries = new Set<string>();
   readonly fleetCounts = new FleetCounts();
+  /** The rollouts after which devices went offline or kept crashing, by their key in the history. */
+  readonly harmfulRollouts = new Map<string, HarmfulRollout>();
 
   constructor(clock?: Clock) {
     this.deletions = new Deletions(clock);

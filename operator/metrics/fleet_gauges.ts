@@ -1,7 +1,7 @@
 /**
  * The Prometheus gauges that describe the fleet. They are computed only from stored documents, so all ready operator
- * processes report the same numbers, whatever their uptime. A metric label holds a resource name or one of a fixed set
- * of words, never a device ID.
+ * processes report the same numbers, whatever their uptime. A metric label holds the name of a resource or site, or
+ * one of a fixed set of words, never a device ID.
  *
  * @module
  */
@@ -12,12 +12,18 @@ import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../../fleet/devices/health.ts";
 import { UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
+import { windowAdvice } from "../../fleet/display/window_text.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import { isOutageUrgent } from "../../fleet/liveness/downtime.ts";
 import type { Timeline } from "../../fleet/rollout/timeline.ts";
+import { bySite } from "../../fleet/status/fleet_counts.ts";
 import { isRolloutHoldUrgent, rolloutHoldOf } from "../../fleet/status/rollout_hold_findings.ts";
 import { resourceProblem, subjectOf } from "../../fleet/status/resource_health.ts";
 import { isSoaking } from "../../fleet/status/obstacle_findings.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "../../fleet/status/rollout_findings.ts";
+import { countReportedSilent } from "../../fleet/status/outages.ts";
 import { reportedRuns, reportedSkip } from "../../fleet/status/task_findings.ts";
+import { countsAsUrgent, unrecoveredDevices } from "../../fleet/status/unrecovered_devices.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { DeploymentCache } from "../cache/deployment_cache.ts";
 import type { FleetCache } from "../cache/fleet_cache.ts";
@@ -39,6 +45,12 @@ export interface FleetState {
   readonly buckets: ReadonlyMap<BucketName, BucketUsage>;
 }
 
+/**
+ * The maximum number of sites that a gauge names. Each site becomes an alert, and Prometheus drops alerts if an outage
+ * of thousands of sites fills its queue.
+ */
+export const NAMED_SITES_MAX = 100;
+
 type OneLabel = Sample<[string]>;
 type TwoLabels = Sample<[string, string]>;
 
@@ -49,15 +61,19 @@ export function fleetGauges(state: FleetState): string[] {
 }
 
 function deviceGauges({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[] {
-  const { downSites, isTotal, scattered, silentSites } = counts.outages(nowMs);
+  const { downSites, intermittent, isTotal, scattered, silentSites } = counts.outages(nowMs);
+  const urgentSites = silentSites.filter(({ isUrgent }) => isUrgent);
   return [
     gauge("devices", Object.entries(counts.byLiveness).map(([liveness, count]) => [[liveness.toLowerCase()], count])),
     gauge("device_states", Object.entries(counts.states.byState(nowMs)).map(([state, count]) => [[state], count])),
     gauge("newly_silent_devices", scattered),
     gauge("off_as_usual_devices", counts.states.offAsUsual(nowMs)),
     gauge("all_devices_silent", isTotal),
-    gauge("silent_sites", silentSites.filter(({ isUrgent }) => isUrgent).length),
+    gauge("intermittent_devices_silent", intermittent?.isUrgent ?? false),
+    gauge("silent_sites", urgentSites.length),
     gauge("down_sites", downSites.length),
+    gauge("site_silent", latestSites(urgentSites.map(({ silent, site }) => ({ site, atMs: silent.lastMs })))),
+    gauge("site_down", latestSites(downSites.map(({ counts, site }) => ({ site, atMs: counts.lastUrgentMs(nowMs) })))),
     gauge(
       "unpatched_devices",
       UNPATCHED_DAYS.map((days) => [[`${days}`], counts.unpatchedSince(nowMs - days * 86_400_000)]),
@@ -65,6 +81,12 @@ function deviceGauges({ fleet: { fleetCounts: counts }, nowMs }: FleetState): st
     gauge("never_patched_devices", counts.unpatchedSince(0)),
     gauge("credentials_expire_timestamp_seconds", seconds(counts.credentialsExpireAtMs)),
   ];
+}
+
+/** Names the sites whose outages are newest, so that one more site always causes a new alert. */
+function latestSites(outages: readonly { site: string; atMs: number }[]): OneLabel[] {
+  const latestFirst = outages.toSorted((a, b) => b.atMs - a.atMs || bySite(a, b));
+  return latestFirst.slice(0, NAMED_SITES_MAX).map(({ site }) => [[site], 1]);
 }
 
 function releaseGauges({ fleet, nowMs }: FleetState): string[] {
@@ -146,6 +168,10 @@ function deploymentGauges({ deployments: { deployments, surveys }, nowMs }: Flee
     gauge(
       "deployment_outage",
       active.map(({ metadata, status }) => [[metadata.name], status?.outageSince !== undefined]),
+    ),
+    gauge(
+      "deployment_outage_urgent",
+      active.map(({ metadata, status }) => [[metadata.name], isOutageUrgent(status ?? {}, nowMs)]),
     ),
     ...rolloutGauges("deployment", active, nowMs),
   ];
@@ -233,8 +259,12 @@ function healthGauges({ deployments, fleet, nowMs, schedules, tasks, unreadable 
       (resource.status?.incapable ?? 0) <= counts.devicesOnHold;
     return finding === undefined || isExcused ? [] : [[[subjectOf(resource), finding], 1]];
   });
+  for (const { resource, resource: { status } } of deployments.deployments) {
+    if (status?.secretProblems !== undefined) unhealthy.push([[subjectOf(resource), "SecretProblem"], 1]);
+    if (windowAdvice(status?.window).length > 0) unhealthy.push([[subjectOf(resource), "WindowProblem"], 1]);
+  }
   const withProblem = (finding: DeviceProblemCode) =>
-    finding === "DevicesSilent" ? counts.states.fallenSilent(nowMs) : counts.withProblem(finding);
+    finding === "DevicesSilent" ? countReportedSilent(counts.states, nowMs) : counts.withProblem(finding);
   return [
     gauge("unhealthy_devices", [
       ...DEVICE_PROBLEMS.map((finding): OneLabel => [[finding], withProblem(finding)]),
@@ -242,6 +272,7 @@ function healthGauges({ deployments, fleet, nowMs, schedules, tasks, unreadable 
       [["DevicesUnpatched"], counts.patching.behind({ runs: tasks.runs, schedules }, nowMs)],
     ]),
     gauge("unhealthy_resource", unhealthy),
+    gauge("unrecovered_devices", unrecoveredByResource(fleet, nowMs)),
     gauge("unreadable_resources", unreadable),
     gauge(
       "run_unavailable_canaries",
@@ -249,4 +280,15 @@ function healthGauges({ deployments, fleet, nowMs, schedules, tasks, unreadable 
         .map(({ metadata: { name, uid } }) => [[name], tasks.absentCanaries(uid, nowMs)]),
     ),
   ];
+}
+
+/** For each release or deployment, the most devices that one of its past rollouts has left offline or crashing. */
+function unrecoveredByResource(fleet: FleetCache, nowMs: number): OneLabel[] {
+  const most = new Map<string, number>();
+  for (const { kind, record } of fleet.harmfulRollouts.values()) {
+    const resource = `${KINDS[kind].singular}/${record.name}`;
+    const { length } = unrecoveredDevices(record, (id) => fleet.device(id)?.device, nowMs).filter(countsAsUrgent);
+    if (length > (most.get(resource) ?? 0)) most.set(resource, length);
+  }
+  return Array.from(most, ([resource, count]) => [[resource], count]);
 }

@@ -6,6 +6,7 @@
  */
 import { BUILD_VERSION } from "../../contracts/core/build_info.ts";
 import type { Alarms } from "../../fleet/ports/alarms.ts";
+import { withControlPlane } from "../../fleet/status/control_plane_findings.ts";
 import type { DeploymentCache } from "../cache/deployment_cache.ts";
 import type { WorkQueue } from "../runtime/work_queue.ts";
 import type { Durations } from "./durations.ts";
@@ -59,7 +60,7 @@ export class Monitor implements Monitored {
       gauge("nats_connected", (state ?? this.bus)?.connected ?? false),
       gauge("reconcile_waiting", queues.map(([queue, { size }]) => [[queue], size])),
       gauge("reconcile_failing", queues.map(([queue, { failing }]) => [[queue], failing])),
-      ...this.#controlPlaneGauges(),
+      ...this.#controlPlaneGauges(state?.nowMs ?? Date.now()),
       state?.durations.render() ?? "",
       // Export fleet-wide metrics only once the caches are up to date. Queries combine the metrics of all operator
       // processes, so wrong numbers from one process would spoil the result.
@@ -67,11 +68,14 @@ export class Monitor implements Monitored {
     ].join("");
   }
 
-  #controlPlaneGauges(): string[] {
+  #controlPlaneGauges(nowMs: number): string[] {
     const { alarms: { callout, disk, hold, joins, lost, replicas, standby }, certificateExpiresAtMs: atMs } = this;
     const servers = (isOffline: boolean) =>
       replicas?.servers.filter((each) => each.isOffline === isOffline).length ?? 0;
+    const findings = new Set(withControlPlane([], this.alarms, nowMs).map(({ code }) => code));
     return [
+      gauge("control_plane_finding", Array.from(findings, (code) => [[code], 1])),
+      gauge("statuses_refused", this.alarms.statuses !== undefined),
       gauge("operator_on_hold", hold !== undefined),
       gauge("operator_standing_by", !!standby),
       gauge("lost_resources", [

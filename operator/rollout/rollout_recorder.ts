@@ -184,6 +184,7 @@ export class RolloutHistory {
       const isWritten = await writeRecord(this.#context, key, next, known)
         .finally(() => this.#writeWorkload?.(record.version, record.podmanV0));
       if (!isWritten) return LOST_RACE_PAUSE_MS;
+      this.#cacheIfHarmful(key, next);
     }
     // Forget only the snapshots that this call has handled (`taken`). A newer snapshot can arrive during the writes
     // above, and still has to be written.
@@ -205,7 +206,15 @@ export class RolloutHistory {
     return new Map(Array.from(entries, ([key, entry]) => {
       const stored = decodeRecord(decoder, entry);
       malformed.report(BUCKETS.taskHistory, key, stored.problem);
+      this.#cacheIfHarmful(key, stored.value);
       return [key, stored];
     }));
+  }
+
+  /** Keeps the records from which the metrics count the devices that have not recovered from a rollout. */
+  #cacheIfHarmful(key: string, record: RolloutHistoryRecord | undefined): void {
+    const { harmfulRollouts } = this.#context.fleet;
+    if (record?.died === undefined) harmfulRollouts.delete(key);
+    else harmfulRollouts.set(key, { kind: this.#source.kind, record });
   }
 }

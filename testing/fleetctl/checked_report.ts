@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import type { SuggestedAction } from "../../fleet/display/suggestions.ts";
-import type { Finding } from "../../fleet/status/finding.ts";
+import type { Finding, FindingCode } from "../../fleet/status/finding.ts";
 import type { FleetView } from "../../fleet/status/fleet_view.ts";
 import { type StatusReport, statusReport } from "../../fleet/status/report.ts";
 
@@ -13,10 +13,39 @@ import { type StatusReport, statusReport } from "../../fleet/status/report.ts";
 const ACTION_REGEXP =
   /fleetctl (?:(?:release|deployment|task|schedule) (?:pause|resume|proceed|retry|undo|devices)|(?:describe|delete) \w+|logs) [^'\n]+/g;
 
-/** Like `statusReport()`, but fails the test if the text and the actions of any finding disagree. */
+/** The findings that can be urgent. `finding_alerts_test.ts` demands a page for each. */
+export const URGENT_CODES: ReadonlySet<string> = new Set<FindingCode>([
+  "BucketFull",
+  "CalloutDown",
+  "CredentialsExpire",
+  "DeploymentDying",
+  "DeploymentFailing",
+  "DevicesForgotten",
+  "DevicesQuarantined",
+  "DevicesSilent",
+  "OperatorDown",
+  "OperatorStandingBy",
+  "RebootsOverdue",
+  "ReleaseDying",
+  "ReleaseFailing",
+  "RemovalPending",
+  "ReplicaBehind",
+  "RestoreHold",
+  "RevocationPending",
+  "ServerCertificateExpires",
+  "ServerCertificateRejected",
+  "ServerDiskFull",
+  "SiteDown",
+  "SiteSilent",
+  "StoreLost",
+  "WrongStore",
+]);
+
+/** Like `statusReport()`, but fails the test if a finding's text and actions disagree, or it lacks a needed page. */
 export function checkedReport(view: FleetView, nowMs: number): StatusReport {
   const report = statusReport(view, nowMs);
   report.findings.forEach(assertActionsMatchText);
+  for (const { code, urgent } of report.findings) assert(!urgent || URGENT_CODES.has(code), `${code} needs a page`);
   return report;
 }
 

@@ -11,6 +11,7 @@ import { readFleetView } from "../../../fleet/status/read_view.ts";
 import { statusReport } from "../../../fleet/status/report.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import { readRollouts } from "../../../fleet/access/read_buckets.ts";
 import { resourceKey } from "../../../fleet/stores/resource_document.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { scriptedGroups } from "../../../testing/scripted/scripted_groups.ts";
@@ -19,6 +20,8 @@ import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { CAPABLE } from "../../../testing/operator/fleet_tasks.ts";
 import { assertFiring, RULES, runTool } from "../../../testing/servers/prometheus/promtool.ts";
 import { ScrapedFleet } from "../../../testing/operator/scraped_fleet.ts";
+import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
@@ -76,8 +79,10 @@ fires("RestoreHold", 10, "the operator is on hold, and so not ready", async (fle
 
 const inDays = (days: number) => new Date(new Date().setUTCMilliseconds(0) + days * DAY_MS).toISOString();
 const REPLICA = { name: "n1", bucket: "desired-state", buckets: 1, since: inDays(0) };
+const [NONE, ONE] = [{ count: 0, names: [] }, { count: 1, names: ["d1"] }];
+const JOINS = { waiting: NONE, returning: NONE, unconfirmedTokens: 0 };
 for (
-  const [alert, minutes, topic, alarm] of [
+  const [alert, minutes, topic, alarm, code] of [
     ["OperatorStandingBy", 15, "standby", { reason: "it differs", remedy: "Stop it", since: inDays(0) }],
     ["StoreLost", 2, "lost", { devices: { count: 1, names: ["d1"] }, deployments: { count: 0, names: [] } }],
     ["ServerDiskFull", 2, "disk", { problem: "no space left on device", since: inDays(0) }],
@@ -88,13 +93,17 @@ for (
     ["BackupOld", 15, "backup", { since: inDays(-4) }],
     ["ReplicaBehind", 5, "replicas", { servers: [{ ...REPLICA, isOffline: false }] }],
     ["ReplicaOffline", 15, "replicas", { servers: [{ ...REPLICA, isOffline: true }] }],
-  ] satisfies [string, number, AlarmTopic, AlarmOf[AlarmTopic]][]
+    ["StatusesRefused", 10, "statuses", { problem: "unknown field", since: inDays(0) }, "OperatorDown"],
+    ["RevocationPending", 2, "joins", { ...JOINS, notEvicted: ONE }],
+    ["DevicesForgotten", 2, "joins", { ...JOINS, returning: ONE }],
+    ["ControlPlaneUnhealthy", 60, "joins", { ...JOINS, waiting: ONE }, "DevicesWaiting"],
+  ] satisfies [string, number, AlarmTopic, AlarmOf[AlarmTopic], string?][]
 ) {
   fires(alert, minutes, `an operator raises the ${topic} alarm`, async (fleet) => {
     await fleet.startOperator();
     await fleet.until({ operator_ready: 1 });
     await fleet.raise(topic, alarm);
-  });
+  }, code);
 }
 
 fires("DevicesSilent", 11, "devices everywhere stop sending heartbeats", async (fleet) => {
@@ -131,7 +140,39 @@ testWith("promtool", "no alert fires while the whole fleet is off at its usual h
   await assertFiring(promtool, Date.now(), await fleet.scrapeEachMinute(61), []);
 });
 
-fires("ReleaseDying", 0, "devices fall silent after they took a release", async (fleet) => {
+for (const [alert, minutes, days] of [["DevicesUnhealthy", 60, 1], ["IntermittentDevicesSilent", 0, 4]] as const) {
+  fires(alert, minutes, `all vehicles have been away for ${24 * days} hours, beside another device`, async (fleet) => {
+    const { store } = fleet.world;
+    const status = sampleDeviceStatus({ liveness: "Unknown", livenessSince: inDays(-days) });
+    for (const name of ["van-1", "van-2", "van-3"]) {
+      const created = await store.create("Device", {
+        name,
+        labels: { intermittent: "true" },
+        spec: { groups: ["edge"] },
+      });
+      assert(created.ok);
+      await store.replaceStatus("Device", name, status, created.resource.metadata.resourceVersion);
+      await new ScriptedDevice(fleet.world.bus, name, { capabilities: CAPABLE }).publishInfo();
+    }
+    await fleet.addIdleDevices(1);
+    await fleet.startOperator();
+    await fleet.until({ 'unhealthy_devices{finding="DevicesSilent"}': 3, 'devices{liveness="online"}': 1 });
+  }, "DevicesSilent");
+}
+
+fires("DevicesUnrecovered", 5, "devices stay silent after the release that they took is deleted", async (fleet) => {
+  await silenceWithRelease(fleet);
+  await waitUntil("the history", async () => (await readRollouts(fleet.world.bus, "stable")).found[0]?.died);
+  await fleet.world.store.delete("AgentRelease", "stable");
+  await fleet.until({ 'unrecovered_devices{resource="release/stable"}': 3 });
+  // An operator that starts later knows it from the history.
+  await fleet.startOperator(IMPATIENT);
+  await fleet.until({ 'unrecovered_devices{resource="release/stable"}': 3 });
+}, "ReleaseDying");
+
+fires("ReleaseDying", 0, "devices fall silent after they took a release", silenceWithRelease);
+
+async function silenceWithRelease(fleet: ScrapedFleet): Promise<void> {
   await fleet.addDevices(3);
   await fleet.world.release("stable", { soakSeconds: 0 });
   const stop = await fleet.startOperator();
@@ -139,7 +180,7 @@ fires("ReleaseDying", 0, "devices fall silent after they took a release", async 
   await stop();
   await fleet.startOperator(IMPATIENT);
   await fleet.until({ 'release_held{release="stable",reason="DevicesSilent"}': 1 });
-});
+}
 
 fires("DeploymentDying", 5, "devices fall silent after they took a deployment", async (fleet) => {
   for (const { id } of await fleet.addIdleDevices(3)) fleet.world.workloads(id);

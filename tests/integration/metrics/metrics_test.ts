@@ -101,7 +101,7 @@ Deno.test("the metrics of a working fleet", async (t) => {
     });
   });
 
-  await t.step("name no device or site", async () => {
+  await t.step("name no device or healthy site", async () => {
     const scrape = await fleet.scrape();
     assert(!/device-\d|harbour/.test(scrape), scrape);
   });

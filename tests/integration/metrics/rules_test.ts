@@ -1,7 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { DEPLOYMENT_FAILING_PERCENT, FLEET_SILENT_PERCENT } from "../../../fleet/status/outages.ts";
+import { FLEET_SILENT_PERCENT } from "../../../fleet/status/outages.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../../fleet/devices/advice.ts";
-import { DOWN_URGENT_AFTER_MS } from "../../../fleet/liveness/downtime.ts";
 import { URGENT_DEVICES_MIN } from "../../../fleet/rollout/tally.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "../../../fleet/status/control_plane_findings.ts";
 import {
@@ -55,7 +54,8 @@ Deno.test("the rules use the thresholds of fleetctl status", () => {
     ReleaseFailing: share(RELEASE_FAILING_PERCENT),
     DevicesQuarantined: `>= ${QUARANTINED_URGENT_MIN}`,
     RebootsOverdue: `>= ${REBOOTS_OVERDUE_URGENT_MIN}`,
-    DeploymentFailing: share(DEPLOYMENT_FAILING_PERCENT),
+    DevicesUnrecovered: `>= ${URGENT_DEVICES_MIN}`,
+    StatusesRefused: `for ${OPERATOR_DOWN_AFTER_MS / 60_000}m`,
     BucketFull: `> ${BUCKET_FULL_PERCENT / 100}`,
     CredentialsExpire: `< ${days(CREDENTIALS_EXPIRY_URGENT_MS)}`,
     CredentialsExpireSoon: `>= ${days(CREDENTIALS_EXPIRY_URGENT_MS)} < ${days(CREDENTIALS_EXPIRY_WARNING_MS)}`,
@@ -66,5 +66,4 @@ Deno.test("the rules use the thresholds of fleetctl status", () => {
     const rule = RULES.get(name);
     assertStringIncludes(`${rule?.expr} for ${rule?.for} `.replaceAll("\n", " "), `${threshold} `);
   }
-  assertEquals(RULES.get("DeploymentFailing")?.for, `${DOWN_URGENT_AFTER_MS / 60_000}m`);
 });

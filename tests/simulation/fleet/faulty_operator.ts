@@ -65,7 +65,7 @@ export async function startOperator(
       },
     };
   };
-  const running = new Operator({
+  const operator = new Operator({
     ...timings,
     bus,
     buckets: { specs: BUCKET_SPECS, fleetSize, replicas: 1 },
@@ -74,11 +74,12 @@ export async function startOperator(
     foreignWriteSettleMs: 2_000,
     log: silentLogger,
     clock,
-  }).run(stopping.signal);
+  });
+  const running = operator.run(stopping.signal);
   const stop = async () => {
     stopping.abort();
     await bus.close();
     await running;
   };
-  return { bus, connection, stop };
+  return { bus, connection, operator, stop };
 }
