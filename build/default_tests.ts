@@ -40,6 +40,7 @@ export const OMISSIONS: readonly Omission[] = [
       "tests/integration/podman/",
       "tests/integration/fleetctl/compose_differential_test.ts",
       "tests/integration/metrics/alerts_test.ts",
+      "tests/integration/metrics/notifications_test.ts",
       "tests/integration/cluster/",
     ],
   },

@@ -29,7 +29,9 @@ inhibit_rules:
     ]
     target_matchers: [alertname=~"HarmonyFleetReconcileFailing|HarmonyFleetScheduleLate|HarmonyFleetReleaseStuck"]
     equal: [job]
-  - source_matchers: [alertname=~"HarmonyFleetDevicesSilent|HarmonyFleetIntermittentDevicesSilent|HarmonyFleetSiteSilent"]
+  - source_matchers: [
+      alertname=~"HarmonyFleetDevicesSilent|HarmonyFleetIntermittentDevicesSilent|HarmonyFleetSiteSilent",
+    ]
     target_matchers: [finding="DevicesSilent"]
     equal: [job]
   - source_matchers: [alertname="HarmonyFleetReleaseFailing"]
