@@ -241,7 +241,7 @@ export const CONTAINER_SETTINGS = {
     optional(list(hostName(HOST_NAME_MAX_CHARS), ALIASES_MAX)),
   ),
   hostname: described(
-    "Its own host name, which is also a name in the deployment's network. Defaults to its ID.",
+    "Its own host name, which is also a name in the deployment's network. The default differs between devices, and survives changes.",
     optional(hostName(OWN_HOST_NAME_MAX_CHARS)),
   ),
   extraHosts: described("Lines for its /etc/hosts.", optional(list(extraHost, SETTINGS_MAX))),

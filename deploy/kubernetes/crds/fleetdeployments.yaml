@@ -488,8 +488,8 @@ spec:
                               maxLength: 253
                               pattern: ^\w(?:[\w-]*\w)?(?:\.\w(?:[\w-]*\w)?)*$
                           hostname:
-                            description: Its own host name, which is also a name in the deployment's network. Defaults to its ID. A host name
-                              (letters, digits, _ and inner . -), up to 64 characters.
+                            description: Its own host name, which is also a name in the deployment's network. The default differs between devices,
+                              and survives changes. A host name (letters, digits, _ and inner . -), up to 64 characters.
                             type: string
                             minLength: 1
                             maxLength: 64
