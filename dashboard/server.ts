@@ -7,11 +7,9 @@
  *
  * @module
  */
-import { type Context, Hono, type MiddlewareHandler } from "hono";
+import { type Context, Hono } from "hono";
 import { bodyLimit } from "hono/body-limit";
 import { etag } from "hono/etag";
-import { getCookie, setCookie } from "hono/cookie";
-import { createHash, timingSafeEqual } from "node:crypto";
 import { errorText, FleetError } from "../contracts/core/errors.ts";
 import { RESOURCE_KINDS, type ResourceKind } from "../contracts/resources/resource.ts";
 import type { FleetAccess } from "../fleet/ports/fleet_access.ts";
@@ -21,6 +19,7 @@ import script from "./browser/live.js" with { type: "text" };
 import pageStyle from "./browser/page.css" with { type: "text" };
 import partStyle from "./browser/parts.css" with { type: "text" };
 import chartStyle from "./browser/charts.css" with { type: "text" };
+import { KeyGuard, proxiedPerson, requireLoopbackName, requireSameOrigin } from "./guards.ts";
 import { type Action, actionPath, ACTIONS, APPLY, RESTART, type RunCommand, START_RUN } from "./model/actions.ts";
 import { LiveFleet } from "./model/live_fleet.ts";
 import { Visit } from "./model/visit.ts";
@@ -33,47 +32,27 @@ import { runsPage } from "./pages/runs.ts";
 import { layout, messagePage, type Page, withRelativeLinks } from "./parts/layout.ts";
 import { KIND_PATHS } from "./parts/markup.ts";
 
-export function isLoopbackHost(host: string): boolean {
-  return /^(?:localhost|127(?:\.\d+){3}|::1|\[::1\])$/.test(host);
-}
-
-/** Rejects host names other than loopback, to stop DNS rebinding. Any port passes, so that an SSH tunnel works. */
-const requireLoopbackName: MiddlewareHandler = async (c, next) => {
-  if (isLoopbackHost(new URL(c.req.url).hostname)) return await next();
-  return c.text("Cannot serve this host name: use 127.0.0.1, or set behindProxy for a team's dashboard\n", 421);
-};
-
-/**
- * Rejects requests without the key, to keep out the other users of this machine. A key in the URL is moved into a
- * cookie.
- */
-function requireKey(key: string): MiddlewareHandler {
-  const digest = (text: string) => createHash("sha256").update(text).digest();
-  const matches = (given = "") => timingSafeEqual(digest(given), digest(key));
-  return async (c, next) => {
-    // Put the port in the cookie's name. Cookies are shared between ports, and one person may have several dashboards
-    // open.
-    const cookie = `fleet-key-${new URL(c.req.url).port}`;
-    if (matches(c.req.query("key"))) {
-      setCookie(c, cookie, key, { httpOnly: true, sameSite: "Strict" });
-      return c.redirect("/", 303);
-    }
-    if (matches(getCookie(c, cookie))) return await next();
-    return c.text("Cannot show this page without its key: open the address that 'fleetctl dashboard' printed\n", 401);
-  };
-}
-
-/**
- * Rejects forms sent from another origin. A `SameSite` cookie is not enough, because every port of 127.0.0.1 is the
- * same site.
- */
-const requireSameOrigin: MiddlewareHandler = async (c, next) => {
-  if (c.req.header("sec-fetch-site") === "same-origin") return await next();
-  return c.text("Cannot accept a form that was not sent from this dashboard\n", 403);
-};
-
 /** Maximum size of a submitted form, in bytes. Larger manifests belong in files. */
 export const DASHBOARD_FORM_MAX_BYTES = 1_048_576;
+
+/** What a login may do. A dashboard offers nothing else. */
+export interface Abilities {
+  /** Whether the login may change resources. */
+  readonly canAct: boolean;
+  /** Whether the login may read logs and restart containers. */
+  readonly canSupport: boolean;
+}
+
+/** Whoever has sent a request. */
+interface Visitor extends Abilities {
+  readonly run?: RunCommand;
+  /** Why a help desk's dashboard offers this visitor nothing. */
+  readonly problem?: string;
+}
+
+const READER: Visitor = { canAct: false, canSupport: false };
+
+type Render<Extra extends unknown[] = []> = (visit: Visit, c: Context, ...extra: Extra) => Page | Promise<Page>;
 
 interface DashboardOptions {
   readonly host: string;
@@ -81,11 +60,10 @@ interface DashboardOptions {
   readonly port: number;
   /** The name that distinguishes this fleet from others, in each page's header and title. */
   readonly fleetName: string;
-  /**
-   * The access key and command runner of one person's dashboard. Without them, the dashboard is read-only and shows no
-   * logs.
-   */
-  readonly personal?: { readonly key: string; readonly run: RunCommand };
+  /** The access key and command runner of one person's dashboard. */
+  readonly personal?: Abilities & { readonly key: string; readonly run: RunCommand };
+  /** Lets a team's dashboard, which is otherwise read-only, offer logs and restarts to whomever its proxy names. */
+  readonly helpDesk?: { readonly proxySecret: string; readonly runAs: (person: string) => RunCommand } | undefined;
   /** Whether to accept any host name, and not only loopback. */
   readonly behindProxy?: boolean;
   readonly log: Logger;
@@ -120,8 +98,10 @@ export class Dashboard implements AsyncDisposable {
    */
   constructor(options: DashboardOptions) {
     this.#options = options;
-    const { host, port } = options;
-    const { fetch } = this.#createRoutes();
+    const { host, personal, port } = options;
+    const keyGuard = personal && new KeyGuard(personal.key);
+    const routes = this.#createRoutes(keyGuard);
+    const fetch = (request: Request) => routes.fetch(keyGuard?.withoutRoot(request) ?? request);
     try {
       this.#server = Deno.serve({ hostname: host, port, signal: this.#closing.signal, onListen: () => {} }, fetch);
     } catch (error) {
@@ -144,8 +124,8 @@ export class Dashboard implements AsyncDisposable {
     return this.#server.finished;
   }
 
-  #createRoutes(): Hono {
-    const { behindProxy, log, personal } = this.#options;
+  #createRoutes(keyGuard: KeyGuard | undefined): Hono {
+    const { behindProxy, helpDesk, log, personal } = this.#options;
     const app = new Hono({ strict: false });
     app.use(async (c, next) => {
       await next();
@@ -153,7 +133,7 @@ export class Dashboard implements AsyncDisposable {
     });
     app.get("/healthz", (c) => c.text("ok\n"));
     if (!behindProxy) app.use(requireLoopbackName);
-    if (personal) app.use(requireKey(personal.key));
+    if (keyGuard) app.use(keyGuard.requireKey);
     app.get("*", etag());
     for (const [path, type, text] of ASSETS) {
       app.get(path, (c) => c.body(text, 200, { "content-type": `${type}; charset=utf-8` }));
@@ -170,7 +150,7 @@ export class Dashboard implements AsyncDisposable {
         this.#pageHandler((visit, c) => resourcePage(visit, kind, c.req.param("name") ?? "")),
       );
     }
-    if (personal) this.#addActions(app, personal.run);
+    if (personal || helpDesk) this.#addActions(app);
     app.notFound(this.#pageHandler(() => messagePage(404, "Not found", "There is no such page.")));
     app.onError(async (error, c) => {
       log.state("page", "cannot show a page", { error: errorText(error) }, "error");
@@ -179,7 +159,7 @@ export class Dashboard implements AsyncDisposable {
     return app;
   }
 
-  #addActions(app: Hono, run: RunCommand): void {
+  #addActions(app: Hono): void {
     const tooLarge = `Cannot accept a form of more than ${DASHBOARD_FORM_MAX_BYTES} bytes: use 'fleetctl apply -f'\n`;
     app.post(
       "*",
@@ -193,7 +173,7 @@ export class Dashboard implements AsyncDisposable {
       app.on(
         ["GET", "POST"],
         actionPath(action) + (kind ? "/:name" : ""),
-        this.#pageHandler(async (visit, c) => {
+        this.#commandHandler(action === RESTART ? "canSupport" : "canAct", async (visit, c, run) => {
           const request = { action, run, target: kind && { kind, name: c.req.param("name") ?? "" } };
           if (c.req.method !== "POST") return await actionPage(visit, request);
           const form = new URLSearchParams(await c.req.text());
@@ -206,13 +186,37 @@ export class Dashboard implements AsyncDisposable {
     for (const kind of RESOURCE_KINDS) for (const action of ACTIONS[kind]) add(action, kind);
     for (const action of [START_RUN, APPLY]) add(action);
     add(RESTART, "Device");
-    app.get("/devices/:name/logs", this.#pageHandler((visit, c) => logsPage(visit, c.req.param("name") ?? "", run)));
+    app.get(
+      "/devices/:name/logs",
+      this.#commandHandler("canSupport", (visit, c, run) => logsPage(visit, c.req.param("name") ?? "", run)),
+    );
   }
 
-  #pageHandler(render: (visit: Visit, c: Context) => Page | Promise<Page>): (c: Context) => Promise<Response> {
-    const { personal } = this.#options;
+  #visitorOf(c: Context): Visitor {
+    const { helpDesk, personal } = this.#options;
+    if (helpDesk === undefined) return personal ?? READER;
+    const person = proxiedPerson(c, helpDesk.proxySecret);
+    if ("problem" in person) return { ...READER, ...person };
+    return { canAct: false, canSupport: true, run: helpDesk.runAs(person.name) };
+  }
+
+  /** Handles a page that runs a command, and refuses visitors who lack the ability. */
+  #commandHandler(ability: keyof Abilities, render: Render<[run: RunCommand]>): (c: Context) => Promise<Response> {
+    return this.#pageHandler((visit, c) => {
+      const visitor = this.#visitorOf(c);
+      if (visitor[ability] && visitor.run) return render(visit, c, visitor.run);
+      return {
+        ...messagePage(403, "Not allowed", "Your login may not do that. Ask an administrator."),
+        isStatic: true,
+      };
+    });
+  }
+
+  #pageHandler(render: Render): (c: Context) => Promise<Response> {
     return async (c) => {
-      const visit = this.#live && new Visit(this.#live, new URL(c.req.url), personal !== undefined);
+      const { canAct, canSupport, problem } = this.#visitorOf(c);
+      const visit = this.#live && new Visit(this.#live, new URL(c.req.url), canAct, canSupport);
+      if (problem !== undefined) visit?.notes.add(`Logs and restarts are off, because ${problem}`);
       const page = visit ? await render(visit, c) : messagePage(503, "Cannot read the fleet yet", this.waitingFor);
       return await this.#respond(c, page, visit);
     };

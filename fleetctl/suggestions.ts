@@ -14,6 +14,7 @@ const DESTRUCTIVE = new Set([
   "revoke",
   "--allow-lockout",
   "--force",
+  "--no-help-desk",
   "--no-viewers",
   "--prune",
   "--replace",

@@ -8,16 +8,24 @@
  */
 import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refined } from "../contracts/core/codec.ts";
 import { errorText, isFleetError } from "../contracts/core/errors.ts";
-import { shortText } from "../contracts/core/formats.ts";
+import { absolutePath, shortText } from "../contracts/core/formats.ts";
 import { described } from "../contracts/core/schema.ts";
+import { isLoopbackHost } from "../dashboard/guards.ts";
+import { helpDeskCommands } from "../dashboard/model/help_desk.ts";
 import { DASHBOARD_POLL_MS } from "../dashboard/model/live_fleet.ts";
-import { Dashboard, isLoopbackHost } from "../dashboard/server.ts";
+import { Dashboard } from "../dashboard/server.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { pause } from "../lib/async.ts";
 import { connectBus } from "../lib/bus/client/connect.ts";
-import { NATS_REQUEST_TIMEOUT_MS, natsAuth, natsSecretFiles, natsSettings } from "../lib/bus/nats_settings.ts";
-import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
+import {
+  NATS_REQUEST_TIMEOUT_MS,
+  natsAuth,
+  natsSecretFiles,
+  type NatsSettings,
+  natsSettings,
+} from "../lib/bus/nats_settings.ts";
+import { readConfig, readSecretFile, requireSecrets } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { LOG_LEVELS, type Logger } from "../lib/log.ts";
 import { kubernetesSettings } from "./config.ts";
@@ -25,6 +33,8 @@ import { LISTEN_HOST_DEFAULT, listenHost } from "./metrics/listener.ts";
 
 /** The port on which `fleet-operator dashboard` listens by default. */
 const DASHBOARD_PORT_DEFAULT = 8_470;
+/** The shortest secret that a login proxy may prove itself with. Nothing limits the rate of guesses. */
+const PROXY_SECRET_MIN_CHARS = 32;
 
 export const dashboardConfig = refined(
   object({
@@ -46,6 +56,17 @@ export const dashboardConfig = refined(
       "Declares that only your login proxy can reach the port. Without it, requests for other host names get the status 421.",
       optional(flag),
     ),
+    helpDesk: described(
+      "Offers logs and restarts.",
+      optional(object({
+        user: described("The NATS user that asks the devices.", shortText),
+        passwordFile: described("The file with its password.", absolutePath),
+        proxySecretFile: described(
+          `The file with the login proxy's secret, of at least ${PROXY_SECRET_MIN_CHARS} characters.`,
+          absolutePath,
+        ),
+      })),
+    ),
     logLevel: described("The lowest level that is logged. Default info.", optional(oneOf(LOG_LEVELS))),
   }),
   (config) => {
@@ -62,8 +83,34 @@ export type DashboardConfig = Decoded<typeof dashboardConfig>;
  */
 export async function loadDashboardConfig(path: string): Promise<DashboardConfig> {
   const config = await readConfig(path, dashboardConfig);
-  await requireSecrets(path, natsSecretFiles(config.nats));
+  const { helpDesk, nats } = config;
+  const ofHelpDesk = helpDesk === undefined ? [] : [
+    { field: "helpDesk.passwordFile", path: helpDesk.passwordFile },
+    { field: "helpDesk.proxySecretFile", path: helpDesk.proxySecretFile, check: checkProxySecret },
+  ];
+  await requireSecrets(path, [...natsSecretFiles(nats), ...ofHelpDesk]);
   return config;
+}
+
+function checkProxySecret(text: string): void {
+  const secret = text.trim();
+  if (secret.length >= PROXY_SECRET_MIN_CHARS && /^[ -~]+$/.test(secret)) return;
+  throw new Error(`must be one line of at least ${PROXY_SECRET_MIN_CHARS} ASCII characters`);
+}
+
+function connect(nats: NatsSettings) {
+  const { caFile, servers } = nats;
+  return connectBus({ servers, name: "fleet-dashboard", auth: natsAuth(nats), ...caFile && { tls: { caFile } } });
+}
+
+async function helpDeskOf({ helpDesk, nats }: DashboardConfig) {
+  if (helpDesk === undefined) return undefined;
+  const { passwordFile, proxySecretFile, user } = helpDesk;
+  const logins = { reader: nats, sender: { ...nats, user, passwordFile } };
+  return {
+    proxySecret: (await readSecretFile(proxySecretFile)).trim(),
+    runAs: helpDeskCommands(user, async (role) => (await connect(logins[role])).core),
+  };
 }
 
 /**
@@ -82,21 +129,22 @@ export async function serveDashboard(
     behindProxy = false,
     host = LISTEN_HOST_DEFAULT,
     nats,
-    nats: { caFile, servers },
     port = DASHBOARD_PORT_DEFAULT,
   } = config;
-  const fleetName = config.name || URL.parse(servers[0] ?? "")?.hostname || "fleet";
-  await using dashboard = new Dashboard({ host, port, fleetName, behindProxy, log });
+  const fleetName = config.name || URL.parse(nats.servers[0] ?? "")?.hostname || "fleet";
+  await using dashboard = new Dashboard({
+    host,
+    port,
+    fleetName,
+    behindProxy,
+    helpDesk: await helpDeskOf(config),
+    log,
+  });
   log.info("serving the dashboard", { host, port: dashboard.port });
   while (!signal.aborted) {
     try {
       await using open = new AsyncDisposableStack();
-      const bus = await connectBus({
-        servers,
-        name: "fleet-dashboard",
-        auth: natsAuth(nats),
-        ...caFile && { tls: { caFile } },
-      });
+      const bus = await connect(nats);
       open.defer(() => bus.close());
       const closed = new AbortController();
       bus.onStatus(({ kind }) => kind === "closed" && closed.abort());

@@ -32,7 +32,7 @@ interface CommandResult {
   readonly text: string;
 }
 
-/** Runs `fleetctl` with the viewer's login. */
+/** Runs a `fleetctl` command line on behalf of the visitor. */
 export type RunCommand = (command: CommandLine) => Promise<CommandResult>;
 
 export interface ActionField {

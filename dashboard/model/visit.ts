@@ -58,18 +58,21 @@ export type FindingsReport = StatusReport & { readonly isComplete: boolean };
 export class Visit {
   readonly live: LiveFleet;
   readonly url: URL;
-  /** Whether the page has buttons, or only commands to copy. */
+  /** Whether the page has buttons that change resources, or only commands to copy. */
   readonly canAct: boolean;
+  /** Whether the page offers logs and restarts. */
+  readonly canSupport: boolean;
   readonly nowMs: number;
   readonly notes = new Set<string>();
   /** The age of the oldest data on the page, or 0 if no data is older than {@link DASHBOARD_OLD_AFTER_MS}. */
   lagMs = 0;
   #report: Promise<FindingsReport> | undefined;
 
-  constructor(live: LiveFleet, url: URL, canAct: boolean) {
+  constructor(live: LiveFleet, url: URL, canAct: boolean, canSupport = canAct) {
     this.live = live;
     this.url = url;
     this.canAct = canAct;
+    this.canSupport = canSupport;
     this.nowMs = live.fleet.nowMs();
   }
 

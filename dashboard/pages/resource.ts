@@ -141,7 +141,7 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   const details = blocks.map((block) => "fields" in block ? { fields: block.fields.filter(isDetailField) } : block);
   // Collapse the advice if the page reports a problem (a finding), which already says what to do.
   const advice = described && advicePanel(visit, described.advice, findings.length > 0 ? foldedPanel : panel);
-  const logs = kind === "Device" && h`<a class="button" href="${logsPath(name)}">Logs</a>`;
+  const logs = kind === "Device" && visit.canSupport && h`<a class="button" href="${logsPath(name)}">Logs</a>`;
   const cards = findings.map((finding) => findingCard(visit, finding));
   const body = [
     heading(name, lead, controls(visit, actions, name, { first: logs, main: advisedAction(findings, actions, name) })),
@@ -164,7 +164,7 @@ function isSection(block: Block, title: string): boolean {
 
 /** Renders a device's panels. Containers, advice and health come first, because they matter more than the details. */
 function devicePanels(
-  { canAct }: Visit,
+  { canSupport }: Visit,
   device: string,
   blocks: readonly Block[],
   advice: MarkupContent,
@@ -172,7 +172,7 @@ function devicePanels(
   const containers = blocks.filter((block) => isSection(block, "Containers"));
   const health = blocks.filter((block) => isSection(block, "Health"));
   return [
-    description(containers, panel, canAct ? ([name]) => containerButtons(device, cellText(name) ?? "") : undefined),
+    description(containers, panel, canSupport ? ([name]) => containerButtons(device, cellText(name) ?? "") : undefined),
     advice,
     description([...health, ...blocks.filter((block) => !containers.includes(block) && !health.includes(block))]),
   ];

@@ -175,7 +175,7 @@ export function containerButtons(device: string, container: string): MarkupConte
 /**
  * Renders the actions as buttons, or on a read-only dashboard as commands to copy.
  *
- * @param options.first A link to show before the buttons. A read-only dashboard leaves it out
+ * @param options.first A link to show before the buttons or commands
  * @param options.main The action whose button comes first and stands out
  */
 export function controls(
@@ -198,7 +198,8 @@ export function controls(
     const placeholders = new URLSearchParams(required.map(({ label, name }) => [name, label.toUpperCase()]));
     return h`<p>${copyable(shellText(commandLine(action, name, placeholders).argv))}</p>`;
   });
-  return h`<details class="commands"><summary>Commands</summary>${commands}</details>`;
+  const folded = h`<details class="commands"><summary>Commands</summary>${commands}</details>`;
+  return first ? h`<div class="controls">${first}${folded}</div>` : folded;
 }
 
 function isDeletion({ command }: Action): boolean {
@@ -282,8 +283,8 @@ function explanation(visit: Visit, finding: Finding): Markup {
 }
 
 /** Returns the path of the page for the log that a suggested command reads. A read-only dashboard has no such page. */
-function logsPathOf({ canAct }: Visit, action: SuggestedAction | undefined): string | undefined {
-  if (!canAct || action?.log === undefined || action.name === undefined) return undefined;
+function logsPathOf({ canSupport }: Visit, action: SuggestedAction | undefined): string | undefined {
+  if (!canSupport || action?.log === undefined || action.name === undefined) return undefined;
   const { container, host, previous } = action.log;
   return logsPath(action.name, { container, host, previous: previous ? "on" : undefined });
 }

@@ -12,7 +12,7 @@ import { formatCount, h, type Markup, type MarkupContent, timeText } from "./mar
 export interface Page {
   readonly title: string;
   readonly body: MarkupContent;
-  readonly status?: 200 | 404 | 409 | 422 | 500 | 503;
+  readonly status?: 200 | 403 | 404 | 409 | 422 | 500 | 503;
   /** Set if the page must not refresh by itself, as for a confirmation question, a command's result or a log. */
   readonly isStatic?: true;
 }
@@ -79,7 +79,7 @@ export async function layout({ body, isStatic, title }: Page, fleetName: string,
       <a class="skip" href="#main">Skip to content</a>
       <span class="brand"><img src="/icon.svg" alt="" width="22" height="22">Harmony Fleet</span>
       <nav aria-label="Pages">${tabs}</nav>
-      <p class="pulse">${fleetName}${visit && !visit.canAct && " · read-only"}${
+      <p class="pulse">${fleetName}${visit && !visit.canAct && !visit.canSupport && " · read-only"}${
     visit && !isStatic && !outage && liveIndicator(visit)
   }</p>
     </header>

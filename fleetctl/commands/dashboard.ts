@@ -4,12 +4,17 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import type { CommandLine, RunCommand } from "../../dashboard/model/actions.ts";
-import { Dashboard } from "../../dashboard/server.ts";
+import { type Abilities, Dashboard } from "../../dashboard/server.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
+import { mayChangeResources } from "../../fleet/stores/kubernetes/access_review.ts";
+import { readOnlyUser } from "../../lib/bus/read_only.ts";
 import { createLogger } from "../../lib/log.ts";
+import type { ConnectionSettings } from "../connection/settings.ts";
 import { EXIT, type ExitCode, USAGE_HINT } from "../errors.ts";
+import { USERS } from "../nats/accounts.ts";
 import { note, plainPaint } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 
@@ -31,15 +36,16 @@ type Fleetctl = (argv: readonly string[], world: FleetctlWorld) => Promise<ExitC
 export function addDashboard(root: Command, runner: CommandRunner, fleetctl: Fleetctl): void {
   async function dashboardCommand({ port = 0 }, { fleet, terminal }: CommandContext, signal: AbortSignal) {
     const { settings, world } = runner;
+    if (settings === undefined) throw new Error("The dashboard needs the settings of a connection");
     const key = crypto.randomUUID();
     // The dashboard's buttons reuse the connection settings from startup, so that they act on the fleet that the page
     // shows even if the configuration file changes later.
-    const run = commandsOf(fleetctl, { ...world, ...settings && { resolveConnection: async () => settings } }, fleet);
+    const run = commandsOf(fleetctl, { ...world, resolveConnection: async () => settings }, fleet);
     await using dashboard = new Dashboard({
       host: "127.0.0.1",
       port,
-      fleetName: URL.parse(settings?.servers[0] ?? "")?.hostname || "fleet",
-      personal: { key, run },
+      fleetName: URL.parse(settings.servers[0] ?? "")?.hostname || "fleet",
+      personal: { key, run, ...await abilitiesOf(settings) },
       log: createLogger({ level: "warn", format: "human" }),
     });
     await terminal.out(`http://127.0.0.1:${dashboard.port}/?key=${key}\n`);
@@ -51,6 +57,16 @@ export function addDashboard(root: Command, runner: CommandRunner, fleetctl: Fle
     .option("--port <number>", "listen on this port (default: any free one)", parsePort)
     .addHelpText("after", HELP)
     .action((options: { port?: number }) => runner.runUntilInterrupted(dashboardCommand, options));
+}
+
+/** Finds out what the logins may do. In doubt it allows an action, whose command then explains any refusal. */
+async function abilitiesOf({ auth, cluster, timeoutMs }: ConnectionSettings): Promise<Abilities> {
+  const isViewer = readOnlyUser(auth) !== undefined;
+  const isOperator = auth.kind === "password" && auth.user === USERS.operator;
+  const canAct = cluster === undefined
+    ? !isViewer
+    : await mayChangeResources(cluster, timeoutMs).catch((error) => isFleetError(error) || Promise.reject(error));
+  return { canAct, canSupport: !isViewer && !isOperator };
 }
 
 function parsePort(text: string): number {

@@ -10,6 +10,7 @@ import { accepts } from "../../contracts/core/codec.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/core/formats.ts";
 import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/logins/callout_settings.ts";
+import { HELP_DESK_USER } from "../../fleet/requests/help_desk_login.ts";
 import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/admin/callout_keys.ts";
 import { viewerUser } from "../../lib/bus/read_only.ts";
 import { EVICTOR_USER, REGISTRY_USER, USERS } from "./accounts.ts";
@@ -35,6 +36,8 @@ export const AUTHORITY = { cert: "ca/cert.pem", key: "ca/key.pem" };
 export const seedFile = (kind: CalloutKeyKind) => `callout/${kind}.seed`;
 const REGISTRY_PASSWORD = "callout/registry-password";
 const EVICTOR_PASSWORD = "callout/evictor-password";
+const HELP_DESK_PASSWORD = "dashboard/help-desk-password";
+const PROXY_SECRET = "dashboard/proxy-secret";
 export const RECEIPT_KEY = "callout/receipt.key";
 /** An optional certificate that the administrator supplies. Servers show it to clients instead of the generated one. */
 export const SITE_TLS = { cert: "tls/cert.pem", key: "tls/key.pem", ca: "tls/ca.pem" };
@@ -110,6 +113,7 @@ function ensureSecrets(folder: Folder, plan: Plan): ServerSecrets {
     passwords: passwords as ServerSecrets["passwords"],
     registry: hasCallout(plan) ? folder.ensureSecret(REGISTRY_PASSWORD, generateSecret) : undefined,
     evictor: hasCallout(plan) ? folder.ensureSecret(EVICTOR_PASSWORD, generateSecret) : undefined,
+    helpDesk: plan.helpDesk ? folder.ensureSecret(HELP_DESK_PASSWORD, generateSecret) : undefined,
     admins: logins("admins"),
     viewers: logins("viewers"),
     devices: passwordDevices(folder).map((deviceId) => ({
@@ -233,11 +237,25 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
       receiptKeyFile: installedPath(RECEIPT_KEY),
     });
   }
-  forService("dashboard", {});
+  forService("dashboard", { helpDesk: prepareHelpDesk(folder, plan) });
   forFleetctl("dashboard", USERS.dashboard);
   for (const [role, { names, userOf }] of Object.entries(peopleOf(plan))) {
     for (const name of names) forFleetctl(`${role}/${name}`, userOf(name));
   }
+}
+
+/** Returns the help desk's settings for `dashboard.json`. If the plan has no help desk, removes its secrets instead. */
+function prepareHelpDesk(folder: Folder, { helpDesk, targetDir }: Plan): object | undefined {
+  if (!helpDesk) {
+    for (const name of [HELP_DESK_PASSWORD, PROXY_SECRET]) if (folder.read(name) !== null) folder.remove(name);
+    return undefined;
+  }
+  folder.ensureSecret(PROXY_SECRET, generateSecret);
+  return {
+    user: HELP_DESK_USER,
+    passwordFile: `${targetDir}/${HELP_DESK_PASSWORD}`,
+    proxySecretFile: `${targetDir}/${PROXY_SECRET}`,
+  };
 }
 
 /**

@@ -96,6 +96,7 @@ const planShape = object({
   fleetSize: integer(1, FLEET_SIZE_MAX),
   admin: list(name, ADMINISTRATORS_MAX, 1),
   viewer: optional(list(name, ADMINISTRATORS_MAX)),
+  helpDesk: optional(flag),
   dataDir: absolutePath,
   targetDir: absolutePath,
   joinTokens: optional(flag),

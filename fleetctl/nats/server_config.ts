@@ -5,6 +5,7 @@
  */
 import { BUCKET_SPECS, bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
 import { LOGIN_TIMEOUT_MS, NATS_CONTROL_LINE_BYTES } from "../../contracts/core/limits.ts";
+import { HELP_DESK_USER, helpDeskPermissions } from "../../fleet/requests/help_desk_login.ts";
 import {
   ACCOUNTS,
   EVICTOR_PERMISSIONS,
@@ -46,6 +47,8 @@ export interface ServerSecrets {
    */
   readonly registry: string | undefined;
   readonly evictor: string | undefined;
+  /** The password with which the team's dashboard asks for logs and restarts, if it may. */
+  readonly helpDesk?: string | undefined;
   readonly admins: readonly ServerUser[];
   readonly viewers?: readonly ServerUser[];
   readonly devices: FleetUsers["devices"];
@@ -121,7 +124,7 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
 }
 
 function allAccounts(
-  { passwords, registry, evictor, admins, viewers = [], devices }: ServerSecrets,
+  { passwords, registry, evictor, helpDesk, admins, viewers = [], devices }: ServerSecrets,
 ): Record<string, ServerAccount> {
   const login = (role: keyof typeof USERS) => ({ user: USERS[role], password: passwords[role] });
   const registryUsers = registry === undefined
@@ -130,12 +133,20 @@ function allAccounts(
   const evictors = evictor === undefined
     ? []
     : [{ user: EVICTOR_USER, password: evictor, permissions: EVICTOR_PERMISSIONS }];
+  const helpDesks = helpDesk === undefined
+    ? []
+    : [{ user: HELP_DESK_USER, password: helpDesk, permissions: helpDeskPermissions() }];
   return {
     [ACCOUNTS.system]: { users: [login("system"), ...evictors] },
     [ACCOUNTS.callout]: { users: [login("callout")] },
     ...(registry !== undefined && { [ACCOUNTS.joining]: { users: [NONCE_USER] } }),
     ...fleetAccounts({
-      programs: [...admins, { ...login("operator"), permissions: operatorPermissions() }, ...registryUsers],
+      programs: [
+        ...admins,
+        { ...login("operator"), permissions: operatorPermissions() },
+        ...registryUsers,
+        ...helpDesks,
+      ],
       viewers: [login("dashboard"), ...viewers],
       devices,
     }),

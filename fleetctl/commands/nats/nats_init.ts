@@ -118,6 +118,8 @@ export function addInit(nats: Command, runner: CommandRunner): void {
       collect,
     )
     .addOption(new Option("--no-viewers", "remove all viewers").implies({ viewer: [] }))
+    .option("--help-desk", "let the team's dashboard show logs and restart containers")
+    .option("--no-help-desk", "make the team's dashboard read-only again")
     .option("--tls-cert <file>", "your own certificate chain (default: from a generated CA)")
     .option("--tls-key <file>", "the private key of --tls-cert")
     .option("--tls-ca <file>", "the CA of --tls-cert, unless clients already trust it")

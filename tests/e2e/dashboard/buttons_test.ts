@@ -61,7 +61,7 @@ browserTest("one's own dashboard", async (page, t) => {
   await t.step("requires its key, and then removes it from the address", async () => {
     for (const path of ["/", "/?key=wrong"]) assertEquals((await open(path))?.status(), 401);
     await page.goto(dashboard.url);
-    assertEquals([page.url(), await page.evaluate("document.cookie")], [`${origin}/`, ""]);
+    assertEquals([new URL(page.url()).search, await page.evaluate("document.cookie")], ["", ""]);
     await sees(page, "main", "The fleet has no devices", "its data is lost");
   });
 
@@ -268,8 +268,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await using viewer = await personalDashboard(plane, "dashboard");
     await page.goto(viewer.url);
     await page.goto(new URL("/actions/delete-device/till", viewer.url).href);
-    await enter("Yes");
-    await sees(page, "main", "That did not work", "permission denied, because dashboard@fleet is a read-only login");
+    await sees(page, "main", "Your login may not do that");
     assert(await device("till"));
   });
 });

@@ -1,5 +1,7 @@
 /** Logs and restarts in the browser, with the agent's own services. The lab's `browser-alone` has a real container. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { Buffer } from "node:buffer";
+import type { Page } from "playwright-core";
 import { LogService } from "../../../agent/logs/log_service.ts";
 import { serveRestarts } from "../../../agent/workloads/loop/restart_service.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
@@ -7,14 +9,37 @@ import type { RestartAnswer, RestartTarget } from "../../../contracts/history/re
 import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
+import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { assertAccessible, browserTest, sees } from "./browser.ts";
 import { MARKUP, personalDashboard, storeBadNight, teamDashboard } from "./built_dashboards.ts";
+import { startProxy } from "./login_proxy.ts";
 
 const INFO = JSON.parse(await Deno.readTextFile(new URL("../../golden/wire/device_info.json", import.meta.url)));
 const ID = "till-00002";
 const OWN_FORM = { "sec-fetch-site": "same-origin" };
+const BUTTONS = "main form, [href*='/logs'], [href*='/actions/']";
+const NGINX = findServer("nginx");
+
+/** A page on another port of loopback, as `fleetctl port-forward` serves one. It keeps the headers that it gets. */
+function otherSite() {
+  const heard: string[] = [];
+  let html = "";
+  const server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen: () => {} }, ({ headers }) => {
+    heard.push(...headers.values());
+    return new Response(html, { headers: { "content-type": "text/html", connection: "close" } });
+  });
+  /** Sends a confirmed restart from this site, and returns the status of the answer. */
+  async function submit(page: Page, action: string, confirmed: string, method = "post"): Promise<number> {
+    html = `<form method="${method}" action="${action}"><input name="operand" value="timetable/app">
+      <button name="confirmed" value="${confirmed}">Send</button></form>`;
+    await page.goto(`http://127.0.0.1:${server.addr.port}/`);
+    const [answer] = await Promise.all([page.waitForNavigation(), page.getByRole("button").click()]);
+    return answer?.status() ?? 0;
+  }
+  return { heard, submit, [Symbol.asyncDispose]: () => server.shutdown() };
+}
 
 const linesOf = (...texts: string[]) => texts.map((text) => ({ atUs: 1_000 * Date.now(), text }));
 
@@ -51,7 +76,7 @@ function logService(): LogService {
 }
 
 browserTest("a device's page", async (page, t) => {
-  await using plane = await startControlPlane({ deviceIds: [ID] });
+  await using plane = await startControlPlane({ deviceIds: [ID], helpDesk: true });
   const infos = await (await storeBadNight(plane, 60)).bucket(BUCKETS.deviceInfo);
   const report = (features: object) => infos.put(ID, bytesOf({ ...INFO, deviceId: ID, ...features }));
   await using dashboard = await personalDashboard(plane);
@@ -171,20 +196,98 @@ browserTest("a device's page", async (page, t) => {
     assertEquals(restarted.length, 2);
   });
 
-  await t.step("refuses both to a read-only login", async () => {
+  await t.step("offers a read-only login no button", async () => {
     await using viewer = await personalDashboard(plane, "dashboard");
     await page.goto(viewer.url);
-    await assertBothRefused("is a read-only login");
+    await page.goto(new URL(`/devices/${ID}`, viewer.url).href);
+    await sees(page, "#containers", "timetable/app");
+    assertEquals(await page.locator(BUTTONS).count(), 0);
+    assertEquals((await page.goto(`${page.url()}/logs`))?.status(), 403);
+  });
+
+  await t.step("gives a page on another port neither its key nor a way to act", async () => {
+    await open(`/devices/${ID}`);
+    await click("Restart timetable/app");
+    const confirmed = await page.locator("[name=confirmed]").inputValue();
+    const withRandomPath = page.url();
+    const { origin, searchParams } = new URL(dashboard.url);
+    await using forwarded = otherSite();
+    assertEquals(await forwarded.submit(page, `${origin}/actions/restart/${ID}`, confirmed), 401);
+    assertEquals(await forwarded.submit(page, `${origin}/devices/${ID}/logs`, confirmed, "get"), 401);
+    assertEquals(await forwarded.submit(page, withRandomPath, confirmed), 403);
+    const [, randomPath = ""] = new URL(withRandomPath).pathname.split("/");
+    for (const secret of [searchParams.get("key") ?? "", randomPath]) assert(!forwarded.heard.join().includes(secret));
+    assertEquals(restarted.length, 2);
   });
 
   await t.step("has neither on a team's dashboard", async () => {
-    await using team = await teamDashboard(plane);
+    await using team = await teamDashboard(plane, { helpDesk: undefined });
     await page.goto(`${team.url}/devices/${ID}`);
     await sees(page, "#containers", "timetable/app");
-    assertEquals(await page.locator("main form, [href*='/logs']").count(), 0);
+    assertEquals(await page.locator(BUTTONS).count(), 0);
     const restart = { form: { operand: "timetable/app" }, headers: OWN_FORM };
     assertEquals((await page.request.post(`${team.url}/actions/restart/${ID}`, restart)).status(), 404);
     assertEquals((await page.goto(`${team.url}/devices/${ID}/logs`))?.status(), 404);
     assertEquals(restarted.length, 2);
+  });
+
+  if (NGINX === null) {
+    await t.step({ name: "serves a help desk (skipped: no nginx here, see ./dev setup)", ignore: true, fn() {} });
+    return;
+  }
+  await using desk = await teamDashboard(plane, { behindProxy: true });
+  const secret = (await Deno.readTextFile(`${plane.dir}/dashboard/proxy-secret`)).trim();
+  await using nginx = await startProxy(NGINX, plane.dir, desk.url, secret);
+  const root = `http://127.0.0.1:${nginx.proxy.port}/fleet`;
+  const authorization = `Basic ${Buffer.from("süd:secret").toString("base64")}`;
+  await page.setExtraHTTPHeaders({ authorization, "x-forwarded-user": "admin" });
+
+  await t.step("offers a help desk logs and restarts, and nothing else", async () => {
+    await page.goto(`${root}/devices/${ID}`);
+    await sees(page, "#containers", "Restart…");
+    await sees(page, "#history tr:has-text('Metered')", `${MARKUP} (login admin@admins)`);
+    assertEquals(await page.locator("[href*='/actions/'], form:not([action*='/restart/'])").count(), 0);
+    await assertAccessible(page);
+    await click("Logs of timetable/app");
+    await sees(page, ".log", "sale 149");
+    await click("host: kernel");
+    await page.getByLabel("Previous boot").check();
+    await click("Read again");
+    await sees(page, ".log", "kernel of last boot");
+    for (const query of ["tail=--follow", "container=--follow", "host=sshd", "since=soon", "previous=on"]) {
+      assertEquals(
+        (await page.request.get(`${root}/devices/${ID}/logs?${query}`, { headers: { authorization } })).status(),
+        422,
+        query,
+      );
+    }
+    assertEquals((await page.goto(`${root}/actions/delete-device/${ID}`))?.status(), 403);
+  });
+
+  await t.step("restarts for a help desk under the name that the proxy gives", async () => {
+    await page.goto(`${root}/devices/${ID}`);
+    for (const name of ["Restart timetable/app", "Yes, restart", "Continue"]) await click(name);
+    await sees(page, "#requested-restarts tr:has-text('Restarted')", "süd (login helpdesk@fleet)");
+    assertEquals(restarted.length, 3);
+  });
+
+  await t.step("refuses a help desk's restart from another site, past the proxy, or with an option", async () => {
+    await click("Restart timetable/app");
+    const confirmed = await page.locator("[name=confirmed]").inputValue();
+    await using other = otherSite();
+    assertEquals(await other.submit(page, page.url(), confirmed), 403);
+    async function post(given: string, user: string, operand = "timetable/app"): Promise<number> {
+      const headers = { ...OWN_FORM, "x-fleet-proxy-secret": given, "x-forwarded-user": user };
+      return (await page.request.post(`${desk.url}/actions/restart/${ID}`, { form: { operand, confirmed }, headers }))
+        .status();
+    }
+    assertEquals([await post("", "desk"), await post(`${secret}0`, "desk"), await post(secret, "")], [403, 403, 403]);
+    for (const operand of ["--recreate", "timetable/app --recreate"]) {
+      assertEquals(await post(secret, "desk", operand), 422);
+    }
+    assertEquals(restarted.length, 3);
+    await page.goto(`${desk.url}/devices/${ID}`);
+    await sees(page, "main", "timetable/app", "lacks the login proxy's secret");
+    assertEquals(await page.locator(BUTTONS).count(), 0);
   });
 });

@@ -4,29 +4,13 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
 import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
-import { startServerProcess } from "../../../testing/servers/artifacts/server_process.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { browserTest, sees } from "./browser.ts";
 import { storeBadNight, teamDashboard } from "./built_dashboards.ts";
+import { startProxy } from "./login_proxy.ts";
 
 const NAME = "a team's dashboard works under a path prefix behind nginx";
 const nginx = findServer("nginx");
-
-async function startProxy(program: string, directory: string, upstream: string) {
-  const manual = await Deno.readTextFile(new URL("../../../docs/guides/monitoring.md", import.meta.url));
-  const [, location = ""] = /```nginx\n([^`]+)```/.exec(manual) ?? [];
-  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${name};`);
-  await Deno.writeTextFile(`${directory}/fleet.htpasswd`, "viewer:{PLAIN}secret\n");
-  await Deno.writeTextFile(
-    `${directory}/nginx.conf`,
-    `daemon off; master_process off; pid nginx.pid; events {}
-    http { access_log off; gzip on; gzip_proxied any; ${temporary.join(" ")}
-      server { listen unix:${directory}/s; absolute_redirect off;
-        ${location.replace("http://127.0.0.1:8470", upstream)} } }`,
-  );
-  const command = [program, "-p", directory, "-c", `${directory}/nginx.conf`, "-e", "stderr"];
-  return await startServerProcess(directory, command, `${directory}/s`);
-}
 
 if (nginx === null) Deno.test.ignore(`${NAME} (skipped: no nginx here, see ./dev setup)`, () => {});
 else {
@@ -37,7 +21,7 @@ else {
     await using server = await startProxy(nginx, plane.dir, dashboard.url);
     const root = `http://127.0.0.1:${server.proxy.port}/fleet/`;
     assertEquals((await page.request.get(root)).status(), 401);
-    await page.setExtraHTTPHeaders({ authorization: `Basic ${btoa("viewer:secret")}` });
+    await page.setExtraHTTPHeaders({ authorization: `Basic ${btoa("desk:secret")}` });
     const answers = new Map<string, number>();
     page.on("response", (response) => answers.set(response.url(), response.status()));
 

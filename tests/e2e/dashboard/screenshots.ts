@@ -26,7 +26,12 @@ for (const [bucket, key, bytes, minutes] of [...night, ...paths.length > 0 ? nig
   await fleet.reportAt(bucket, key, JSON.parse(new TextDecoder().decode(bytes)), minutes * 60_000);
 }
 const text = "The output of fleetctl goes here.";
-const personal = { key: "sample", run: async () => ({ ok: true, output: text, notes: "", text }) };
+const personal = {
+  key: "sample",
+  canAct: true,
+  canSupport: true,
+  run: async () => ({ ok: true, output: text, notes: "", text }),
+};
 await using dashboard = new Dashboard({
   host: "127.0.0.1",
   port: 0,
