@@ -37,6 +37,7 @@ fi
 . "$checkout/deploy/installer/units.sh"
 . "$checkout/deploy/installer/podman.sh"
 . "$checkout/deploy/installer/grants.sh"
+. "$checkout/deploy/installer/support.sh"
 . "$checkout/deploy/installer/proxy.sh"
 . "$checkout/deploy/installer/apt_repository.sh"
 . "$checkout/deploy/installer/services.sh"
@@ -62,6 +63,7 @@ install() {
   [ -z "$join_file" ] || [ "$live" = yes ] || [ ! -e "$root$DEVICE_KEY" ] ||
     die 'refused: this image has booted, and all its copies would share one key; first run --uninstall --purge with --root'
   list_devices
+  plan_support
   remove_leftovers
   # Check before downloading. If the installed updater is too old to answer, we ask the new one below.
   ask_condition "$(installed_updater)"
@@ -91,6 +93,7 @@ install() {
   if [ "$live" = yes ]; then put_podman; else put_image_podman; fi
   put_devices
   put_lowest_port
+  put_support
   put_updater
   put_agent
   say_changes 'Nothing to change'

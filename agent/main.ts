@@ -34,10 +34,12 @@ import { runSelfTestChecks } from "./lifecycle/self_test_run.ts";
 import type { AgentPorts } from "./lifecycle/session.ts";
 import { TokenKeeper } from "./lifecycle/token_keeper.ts";
 import { watchdogIntervalMs } from "./lifecycle/watchdog.ts";
+import { PodmanOutput } from "./logs/container_output.ts";
 import { deviceLogs } from "./logs/device_logs.ts";
 import type { LastWords } from "./logs/last_words.ts";
 import { AddressBook } from "./moving/address_book.ts";
 import { PodmanEngine } from "./podman/engine/podman_engine.ts";
+import { PodmanExec } from "./podman/exec/podman_exec.ts";
 import { systemdFreezer } from "./podman/disk/container_freezer.ts";
 import { DiskReserve } from "./podman/disk/disk_reserve.ts";
 import { ReserveLoans } from "./podman/disk/reserve_loans.ts";
@@ -46,6 +48,7 @@ import { podmanUserFiles } from "./podman/registry/podman_user_files.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
 import { readHostSettings } from "./reporting/host_settings.ts";
+import { SupportService } from "./support/support_service.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
 import { FormerIds } from "./workloads/former_ids.ts";
 
@@ -155,7 +158,7 @@ function loansOf(config: AgentConfig, log: Logger): ReserveLoans {
 function engineOf(
   config: AgentConfig,
   log: Logger,
-  parts?: { lastWords: LastWords | undefined; loans: ReserveLoans },
+  parts?: { lastWords: LastWords | undefined; loans: ReserveLoans; commands: PodmanExec | undefined },
 ): ContainerEngine | null {
   const socket = podmanSocket(config);
   if (socket === null) return null;
@@ -275,6 +278,11 @@ async function runWithId(
   const login = joining && memberAuth(joining.member);
   const auth = login ? { ...login, source: joining } : configuredAuth(config, tokens);
   await using loans = loansOf(config, log);
+  const { deviceId, root } = config;
+  const containers = socket === null ? null : {
+    own: new PodmanOutput({ socket, deviceId, formerIds, fileSystem: host.fileSystem }),
+    exec: new PodmanExec(socket),
+  };
   const ports: AgentPorts = {
     ...host,
     log,
@@ -287,12 +295,13 @@ async function runWithId(
         connectBus(busOptions(config, "fleet-agent trying a move", login ?? auth, endpoints), signal),
     },
     tokens,
-    engine: engineOf(config, log, { lastWords: logs.lastWords, loans }),
+    engine: engineOf(config, log, { lastWords: logs.lastWords, loans, commands: containers?.exec }),
     podmanSpace: socket === null
       ? undefined
       : () => loans.retryWithRoom(() => measurePodmanSpace(socket), { isRoutine: true }),
     formerIds,
     logs: logs.service,
+    supportService: new SupportService({ deviceId, root, containers, clock: host.clock, log }),
     random: Math.random,
     restarts: startsFrom(Deno.env.get("FLEET_AGENT_STARTS")),
   };

@@ -116,6 +116,36 @@ export function restartSubject(deviceId: string): string {
 }
 
 /**
+ * Subject on which a device takes requests for a support stream, which carries a command or a forwarded connection.
+ *
+ * @param deviceId A validated device id
+ */
+export function supportSubject(deviceId: string): string {
+  return `${deliveryPrefix(deviceId)}.support`;
+}
+
+/** The subject of a message, and its reply subject, which is empty if it has none. */
+export interface Route {
+  readonly subject: string;
+  readonly reply: string;
+}
+
+/**
+ * The routes of a support stream's frames: down to the device, and up from it. Only an administrator can set the reply
+ * subject of the first.
+ *
+ * @param deviceId A validated device id
+ * @param token The stream's random UUID
+ */
+export function streamRoutes(deviceId: string, token: string): { readonly down: Route; readonly up: Route } {
+  const answers = `${answerPrefix(deviceId)}.${token}`;
+  return {
+    down: { subject: `${deliveryPrefix(deviceId)}.stream.${token}`, reply: answers },
+    up: { subject: answers, reply: "" },
+  };
+}
+
+/**
  * Prefix of the reply subjects of requests to a device. One random token follows it.
  *
  * @param deviceId A validated device id

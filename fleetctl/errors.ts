@@ -71,6 +71,7 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
   E_ZITADEL_LOGIN: [EXIT.refused, "the token's user needs the manager role Org User Manager"],
   E_DEVICE_OFFLINE: [EXIT.unreachable],
   E_LOGS_OFF: [EXIT.refused],
+  E_SUPPORT_OFF: [EXIT.refused],
   E_MANIFEST: [EXIT.badDocument],
   E_OUTPUT_CLOSED: [EXIT.outputClosed],
   E_STORE_MALFORMED: [

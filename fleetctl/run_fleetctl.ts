@@ -20,12 +20,14 @@ import { addDemo } from "./commands/program/demo.ts";
 import { addDeployment } from "./commands/rollouts/deployment.ts";
 import { addDescribe } from "./commands/resources/describe.ts";
 import { addDevice } from "./commands/devices/device.ts";
+import { addExec } from "./commands/devices/exec.ts";
 import { addExplain } from "./commands/program/explain.ts";
 import { addExport, addImport } from "./commands/resources/export_import.ts";
 import { addGet, addKindLists } from "./commands/resources/get.ts";
 import { addLabel } from "./commands/resources/label.ts";
 import { addLogs } from "./commands/devices/logs.ts";
 import { addNats } from "./commands/nats/nats.ts";
+import { addPortForward } from "./commands/devices/port_forward.ts";
 import { addRelease } from "./commands/rollouts/release.ts";
 import { addRestart } from "./commands/devices/restart.ts";
 import { addSchedule } from "./commands/tasks/schedule.ts";
@@ -57,6 +59,7 @@ const COMMANDS = {
     addWait,
   ],
   "Change resources:": [addApply, addLabel, addRestart, addDelete],
+  "Reach into a device:": [addExec, addPortForward],
   "Work with one kind:": [addDevice, addRelease, addDeployment, addSecret, addTask, addSchedule],
   "Set up and maintain:": [addArtifact, addNats, addToken, addExport, addImport],
   "Other commands:": [addDemo, addExplain, addCompletion, addVersion],

@@ -32,6 +32,7 @@ import {
 } from "./connection/settings.ts";
 import { EXIT, type ExitCode } from "./errors.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "./manifest/read_manifest.ts";
+import type { RawStdio } from "./render/raw_stdio.ts";
 import { note, type Terminal, withProgress } from "./render/terminal.ts";
 
 /** How long an interrupt waits for the writes that are under way, in ms. A second Ctrl-C exits at once. */
@@ -42,6 +43,8 @@ const HISTORY_GRACE_MS = 1_000;
 /** Everything outside the process that `fleetctl` touches. */
 export interface FleetctlWorld {
   readonly terminal: Terminal;
+  /** The standard streams that `exec` passes on. Defaults to those of the process. */
+  readonly stdio?: RawStdio;
   /** The output of `--version`. */
   readonly version: string;
   /** Expands a folder to its manifests. If this method is absent, every name is treated as a file. */

@@ -96,8 +96,9 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
       onVisible: (started) => {
         visible = started;
         loops.start(started.heartbeats);
-        // Logs are served before READY, because an administrator needs them to see why a start is stuck.
+        // Logs and support are served before READY, because an administrator needs them to see why a start is stuck.
         loops.start({ run: async (ending) => await ports.logs?.serve(started.bus, ending) });
+        loops.start({ run: async (ending) => await ports.supportService?.serve(started.bus, ending) });
       },
       onPodmanWait: ({ upgrades }) => loops.start(upgrades),
     }, signal).catch((error) => reportStartupFailure(reporter, signal, error, visible));

@@ -37,6 +37,7 @@ import { AgentUpgrades, InstallSpace } from "../upgrade/agent_upgrades.ts";
 import { IntentLoop } from "../upgrade/intent_loop.ts";
 import { SystemUpgrades } from "../upgrade/system_upgrades.ts";
 import { type UpdaterClient, UpdaterMonitor } from "../upgrade/updater_client.ts";
+import type { SupportService } from "../support/support_service.ts";
 import { readUptimeMs } from "../upgrade/uptime.ts";
 import { viewsWithoutEngine } from "../workloads/report/deployment_view.ts";
 import { NO_DESIRED_STATE } from "../workloads/desired_state.ts";
@@ -82,6 +83,8 @@ export interface AgentPorts {
   readonly formerIds?: FormerIds;
   /** Answers requests for logs. Absent if the device serves no logs. */
   readonly logs?: Pick<LogService, "serve"> | undefined;
+  /** Serves remote commands and forwarded ports. */
+  readonly supportService?: SupportService;
   /** Takes the single-agent lock without waiting; null if another process holds it. */
   readonly lock: (path: string) => Promise<ProcessLock | null>;
   readonly fileSystem: FileSystem;
@@ -240,6 +243,7 @@ export class Session {
    */
   async publishInfo(): Promise<void> {
     await this.#readSupport();
+    const support = await this.#options.ports.supportService?.enforcePermissions();
     await this.#deviceInfo.publish({
       workloads: this.#support,
       step: this.#options.reporter.state.step,
@@ -247,6 +251,7 @@ export class Session {
       binarySha256: this.#binarySha256,
       updater: this.updater.summary,
       hold: this.updater.hold,
+      support,
       inventory: readHostSettings(this.#options.config.root, this.#options.facts.hostName),
       machine: this.updater.inventory,
       serverMove: this.#options.ports.moves?.book.adopted.generation,

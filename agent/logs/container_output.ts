@@ -8,7 +8,7 @@ import { type Decoded, integer, map, nullable, object, optional } from "../../co
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { anyString } from "../podman/api/podman_answers.ts";
 import { containerPath, decodeAnswer, PodmanApi } from "../podman/api/podman_api.ts";
-import { type Ownership, ownershipOf } from "../workloads/container_labels.ts";
+import { type Ownership, ownershipOf, podmanName, successorName } from "../workloads/container_labels.ts";
 import type { FormerIds } from "../workloads/former_ids.ts";
 import { type LogBounds, type LogEnd, readLogFile } from "./log_file.ts";
 import { withoutSecrets } from "./without_secrets.ts";
@@ -21,7 +21,7 @@ const inspected = object({
   Name: anyString,
   /** The container's folder in Podman's storage: `STORAGE/DRIVER-containers/ID/userdata`. */
   StaticDir: anyString,
-  State: object({ StartedAt: anyString, ExitCode: integer(Number.MIN_SAFE_INTEGER) }),
+  State: object({ Status: optional(anyString), StartedAt: anyString, ExitCode: integer(Number.MIN_SAFE_INTEGER) }),
   Config: object({ Labels: optional(nullable(map(anyString, anyString, 4_096))) }),
   HostConfig: object({ LogConfig: object({ Type: anyString, Path: optional(anyString) }) }),
 });
@@ -30,6 +30,8 @@ export interface OwnContainer {
   readonly id: string;
   readonly owner: Ownership;
   readonly hasRun: boolean;
+  /** Podman's word for the container's state, such as `running` or `paused`. */
+  readonly state?: string | undefined;
   readonly exitCode: number;
   /**
    * Reads the container's last `tail` log lines within `bounds`. Returns null if the container does not log to a file.
@@ -45,6 +47,16 @@ export interface ContainerOutput {
    * @throws {FleetError} `E_ENGINE_*`
    */
   open(nameOrId: string, signal: AbortSignal): Promise<OwnContainer | null>;
+}
+
+/** Looks up one of a deployment's containers. During a change, that is the new container once it has run. */
+export async function currentContainer(
+  containers: ContainerOutput,
+  slot: Pick<Ownership, "container" | "deployment">,
+  signal: AbortSignal,
+): Promise<OwnContainer | null> {
+  const successor = await containers.open(successorName(slot), signal);
+  return successor?.hasRun ? successor : await containers.open(podmanName(slot), signal);
 }
 
 interface PodmanOutputOptions {
@@ -76,6 +88,7 @@ export class PodmanOutput implements ContainerOutput {
       id: found.Id,
       owner,
       hasRun: Date.parse(found.State.StartedAt) > 0,
+      state: found.State.Status,
       exitCode: found.State.ExitCode,
       read: (tail, bounds) => this.#read(found, tail, bounds),
     };

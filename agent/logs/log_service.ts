@@ -28,9 +28,8 @@ import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { Mutex } from "../../lib/mutex.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { podmanName, successorName } from "../workloads/container_labels.ts";
 import type { AgentLines } from "./agent_lines.ts";
-import type { ContainerOutput } from "./container_output.ts";
+import { type ContainerOutput, currentContainer } from "./container_output.ts";
 import { firstAfter } from "./cursor.ts";
 import { HOST_OUTPUT_TIMEOUT_MS, type HostOutput } from "./host_output.ts";
 import type { LastWords } from "./last_words.ts";
@@ -157,9 +156,7 @@ export class LogService {
       return { ...linesWithin(saved.lines, bounds), origin: saved.origin };
     }
     const slot = { deployment: container.deployment, container: container.name };
-    // During an update, the new container runs in place of the old one. Read the new one's log if it has run.
-    const successor = await containers.output.open(successorName(slot), signal);
-    const present = successor?.hasRun ? successor : await containers.output.open(podmanName(slot), signal);
+    const present = await currentContainer(containers.output, slot, signal);
     if (present === null) throw notFound(`it has no container ${path}`);
     const log = await present.read(count, bounds);
     if (log !== null) return log;

@@ -99,6 +99,7 @@ interface DeviceInfoState {
   /** The facts about the machine (its inventory) that the updater has read. */
   readonly machine?: Inventory | undefined;
   readonly hold?: DeviceInfo["hold"];
+  readonly support?: DeviceInfo["support"];
   readonly serverMove?: number | undefined;
   readonly serverTrust?: DeviceInfo["serverTrust"];
   readonly binarySha256?: string | undefined;

@@ -19,6 +19,7 @@ import * as upgrades from "../../contracts/releases/agent_upgrade.ts";
 import { devicePermissions } from "../../contracts/subjects.ts";
 import { rebootAttempt } from "../../contracts/updater/reboot.ts";
 import * as system from "../../contracts/updater/system_upgrade.ts";
+import { supportRequest } from "../../contracts/support/documents.ts";
 import * as socket from "../../contracts/updater/updater_protocol.ts";
 import { Docstrings } from "./docstrings.ts";
 import { fieldTable } from "./fields.ts";
@@ -48,6 +49,7 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   LogAnswer: logAnswer,
   RestartRequest: restartRequest,
   RestartAnswer: restartAnswer,
+  SupportRequest: supportRequest,
   JoinFile: joinFile,
   UpdaterState: socket.updaterState,
   AttemptOutcome: socket.attemptOutcome,

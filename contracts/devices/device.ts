@@ -34,6 +34,7 @@ import {
 } from "../core/formats.ts";
 import { blockedCauses } from "./device_blockers.ts";
 import { type Inventory, inventory } from "./inventory.ts";
+import { supportPermissions } from "../support/permissions.ts";
 import {
   CAPABILITIES_MAX,
   DEVICE_GROUPS_MAX_BYTES,
@@ -121,6 +122,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   hostLogs: optional(flag),
   restart: optional(flag),
   recreate: optional(flag),
+  support: optional(supportPermissions),
   hold: optional(deviceHold),
   serverMove: optional(integer(0)),
   serverTrust: optional(serverTrust),
@@ -174,6 +176,15 @@ export type DeviceInfo = {
   readonly restart?: boolean;
   /** Whether a restart request can also recreate the containers; absent for older agents. */
   readonly recreate?: boolean;
+  /** The remote access that root has allowed; absent for older agents. */
+  readonly support?: {
+    /** Whether administrators may run commands in containers. */
+    readonly exec: boolean;
+    /** The ports that they may forward. */
+    readonly ports: number[];
+    /** Why `support.json` is unusable. */
+    readonly problem?: string;
+  };
   /** The updater's hold, while it is in force. */
   readonly hold?: DeviceHold;
   /** Generation of the last server migration adopted, or 0 for none. Absent if the agent cannot migrate. */

@@ -25,6 +25,7 @@ pure("a device info validates every field", () => {
     hostLogs: true,
     recreate: true,
     restart: true,
+    support: { exec: false, ports: [22], problem: "it is not JSON" },
     serverMove: 1,
     serverTrust: { caFile: false, authorities: ["0123456789abcdef"] },
     metered: true,

@@ -6,7 +6,7 @@ parse() {
   device_id='' servers='' user='' password_file='' token_file='' creds_file='' ca_file='' artifact_ca_file=''
   podman='' logs='' reset='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
   oidc_key='' oidc_issuer='' oidc_scopes='' join_file='' join_ca=''
-  allowed_devices='' keep_devices=yes lowest_port=''
+  allowed_devices='' keep_devices=yes lowest_port='' allow_exec='' allowed_ports='' keep_ports=yes
   proxy='' proxy_exceptions='' apt_repository='' apt_key=''
   control=no nats_binary='' init_options='' backup_dir='' restore_from='' join_group='' join_uses=''
   while [ $# -gt 0 ]; do
@@ -19,6 +19,8 @@ parse() {
       --no-podman) podman=false ;;
       --logs) logs=true ;;
       --no-logs) logs=false ;;
+      --allow-exec) allow_exec=true ;;
+      --no-exec) allow_exec=false ;;
       --reset-config) reset=yes ;;
       --uninstall) action=uninstall ;;
       --control-plane) control=yes ;;
@@ -39,7 +41,7 @@ parse() {
         --admin | --viewer | --listen | --port | --tls-cert | --tls-key | --tls-ca | --oidc-key | --oidc-issuer | --oidc-scope | \
         --proxy | --proxy-file | --no-proxy | --websocket-port | --websocket-url | --apt-repository | --apt-key | \
         --oidc-audience | --oidc-claim | --oidc-device-claim | --join | --allow-device | --lowest-port | --backup-dir | --restore | \
-        --join-group | --join-uses)
+        --allow-port | --join-group | --join-uses)
         if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
         shift
@@ -84,6 +86,7 @@ parse_value() {
       oidc_scopes="$oidc_scopes $2"
       ;;
     --allow-device) allow_device "${2%/}" ;;
+    --allow-port) allow_port "$2" ;;
     --lowest-port)
       { matches "$2" '0|[1-9][0-9]{0,3}' && [ "$2" -le 1024 ]; } || usage_error '--lowest-port: must be a number from 0 to 1024'
       lowest_port=$2
@@ -186,6 +189,8 @@ check_command_line() {
   [ -z "$agent_config$updater_config$zitadel_key$oidc_key$join_file$reset" ] || configured=yes
   [ "$allowed_devices$lowest_port/$keep_devices" = /yes ] || [ "$control/$action" = no/install ] ||
     usage_error '--allow-device and --lowest-port cannot be combined with --control-plane or --uninstall'
+  ! changes_support || [ "$control/$action" = no/install ] ||
+    usage_error '--allow-exec, --no-exec and --allow-port cannot be combined with --control-plane or --uninstall'
   [ -z "$proxy$proxy_exceptions" ] || [ "$control/$action" = no/install ] ||
     usage_error '--proxy and --no-proxy cannot be combined with --control-plane or --uninstall'
   [ -z "$apt_repository$apt_key" ] || [ "$control/$action" = no/install ] ||

@@ -28,6 +28,9 @@ DEVICES_SCRIPT=/usr/local/sbin/fleet-allow-devices
 DEVICES_UNIT=fleet-allow-devices.service
 DEVICES_RULES=/etc/udev/rules.d/99-harmony-fleet.rules
 PORTS_FILE=/etc/sysctl.d/60-harmony-fleet.conf
+# What root allows fleetctl exec and port-forward to do. The agent accepts no more than SUPPORT_PORTS_MAX ports.
+SUPPORT_FILE=$CONFIG/support.json
+SUPPORT_PORTS_MAX=32
 # The units of agent, updater and Podman read the proxy from this file. apt's files are derived from it.
 PROXY_FILE=$CONFIG/proxy.env
 PROXY_APT=/etc/apt/apt.conf.d/90harmony-fleet-proxy

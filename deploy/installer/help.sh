@@ -71,6 +71,14 @@ other setting):
   --lowest-port N            let containers, and every other user, listen on
                              ports from N up; 1024 restores the default
 
+remote access for administrators (remembered for later runs; these options
+change no other setting):
+  --allow-exec, --no-exec    whether fleetctl exec may run commands in
+                             containers (new device: no)
+  --allow-port N             let fleetctl port-forward reach this TCP port on
+                             127.0.0.1; may be repeated, and adds to earlier
+                             ports; none withdraws all earlier ports
+
 proxy for agent, updater, apt and Podman (remembered for later runs; these
 options change no other setting):
   --proxy URL                http://[user:password@]host:port, or none; the

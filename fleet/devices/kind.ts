@@ -12,7 +12,7 @@ import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { type Cell, type Column, type Field, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
-import type { FleetAccess, Reported } from "../ports/fleet_access.ts";
+import { type FleetAccess, type Reported, reportedValue } from "../ports/fleet_access.ts";
 import { deviceHistorySection } from "../history/device_events.ts";
 import { restartsSection } from "../history/restarts.ts";
 import {
@@ -46,6 +46,7 @@ import { meteringCell } from "./metering.ts";
 import { patchedColumn } from "./patching.ts";
 import { DeploymentHistories, readRecentChanges } from "./recent_changes.ts";
 import { type DeviceDetails, deviceSections } from "./sections.ts";
+import { supportField } from "./support.ts";
 import { upAfterRollbackCell } from "../deployments/kind.ts";
 
 export const DEVICE_KIND: KindDefinition<Device> = {
@@ -216,6 +217,7 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
     fleet.systemUpgrades(name),
   ]);
   const [restarts, history] = await Promise.all([fleet.restarts({ deviceId: name }), fleet.deviceHistory(name)]);
+  const support = reportedValue(await fleet.info(name))?.support;
   const device = withCurrentLiveness(stored, heard.found.get(name), nowMs);
   const reports = { heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades };
   const recentChanges = device.status && isSilent(device.status)
@@ -223,9 +225,22 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
     : [];
   const details = { device, recentChanges, ...reports, ...await readRollouts(stored, fleet), nowMs };
   return {
-    data: { device: stored, ...reportsData(details), restarts: restarts.found, history: history.found },
+    data: {
+      device: stored,
+      ...support && { support },
+      ...reportsData(details),
+      restarts: restarts.found,
+      history: history.found,
+    },
     blocks: [
-      { fields: [...identityFields(details), ...heartbeatFields(details), ...releaseFields(details)] },
+      {
+        fields: [
+          ...identityFields(details),
+          supportField(support),
+          ...heartbeatFields(details),
+          ...releaseFields(details),
+        ],
+      },
       section("Containers", tableBlock(containersOf(rowOf(details), nowMs), CONTAINER_COLUMNS)),
       healthSection(details),
       machineSection(device),

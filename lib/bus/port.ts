@@ -10,6 +10,7 @@
  * @module
  */
 import type { BucketName, BucketSpec } from "../../contracts/buckets.ts";
+import type { Route } from "../../contracts/subjects.ts";
 import type { Endpoints } from "./nats_settings.ts";
 
 /** One value of a bucket, or the marker of a deleted one. */
@@ -138,6 +139,22 @@ export interface Service {
   readonly onSubscribed?: () => void;
 }
 
+export interface ChannelRoutes {
+  /** A message that differs from this route in either subject is dropped. */
+  readonly incoming: Route;
+  readonly outgoing: Route;
+}
+
+export interface ChannelListener {
+  onMessage(data: Uint8Array): void;
+  onReconnected(): void;
+}
+
+/** Carries messages to one peer, in order. It loses them while either end is disconnected. */
+export interface Channel extends Disposable {
+  send(data: Uint8Array): void;
+}
+
 /** A connection that reconnects forever. */
 export interface Bus {
   /** Binds a bucket. @throws `E_BUS_NO_BUCKET` when it does not exist or may not be read */
@@ -170,6 +187,8 @@ export interface Bus {
   clockSkewMs(): Promise<number | null>;
   /** Passes on requests until the signal aborts, as `serveRequests` does. Absent if no real server is behind the bus. */
   serve?(service: Service, signal: AbortSignal): Promise<void>;
+  /** Opens a channel that lasts across reconnects. Absent if no real server is behind the bus. */
+  openChannel?(routes: ChannelRoutes, listener: ChannelListener): Channel;
   /** Ends subscriptions and closes; idempotent, bounded by the request timeout. */
   close(): Promise<void>;
 }

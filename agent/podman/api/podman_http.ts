@@ -42,7 +42,7 @@ export interface PodmanAnswer {
  * The version of the libpod API. Every Podman since 4.0 serves this version, with the same meaning in 5 (tested with
  * 4.3.1 and 5.4.2).
  */
-const API_VERSION = "v4.0.0";
+export const API_VERSION = "v4.0.0";
 
 export class PodmanHttp {
   readonly #socketPath: string;

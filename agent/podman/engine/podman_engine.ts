@@ -126,6 +126,8 @@ interface PodmanEngineOptions {
    * journal. Existing containers keep their log driver: the agent does not recreate a container to change its driver.
    */
   readonly lastWords?: { save(id: string, ending: Ending): Promise<void> } | undefined;
+  /** The remote commands, which must be interrupted before their container can stop. */
+  readonly commands?: { duringStop(id: string): Disposable } | undefined;
   /** A prefix for the host paths that Podman reports, for tests in which Podman sees another root directory. */
   readonly machineRoot?: string;
   /** Shorter timeouts, for tests. */
@@ -150,6 +152,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly #logSettings: LogSettings;
   readonly #registryAuthFile: string | undefined;
   readonly #machineRoot: string;
+  readonly #commands: PodmanEngineOptions["commands"];
   readonly #lastWords: PodmanEngineOptions["lastWords"];
   /** The IDs of the containers that this engine has created and not yet started. */
   readonly #unstarted = new Set<string>();
@@ -164,6 +167,7 @@ export class PodmanEngine implements ContainerEngine {
     this.#health = new HealthChecks(this.#api, systemClock);
     this.#pastRuns = new PastRuns(this.#api);
     this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
+    this.#commands = options.commands;
     this.#lastWords = options.lastWords;
     const size = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
     this.#logSettings = { size, ...options.lastWords && { driver: "k8s-file" } };
@@ -564,6 +568,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async stop(id: string, kill = false): Promise<void> {
+    using _ = this.#commands?.duringStop(id);
     this.#pastRuns.beforeStop(id);
     if (!await this.#loans?.wouldLend()) return await this.#stop(id, kill);
     if (!kill) await signalAndWait(this.#api, id, systemClock, (step) => this.withRoom(step));

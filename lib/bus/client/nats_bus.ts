@@ -10,8 +10,9 @@ import type { BusCore } from "../messaging/bus_core.ts";
 import { busError } from "../bus_error.ts";
 import { NatsBucket } from "../buckets/kv_bucket.ts";
 import type { Endpoints } from "../nats_settings.ts";
-import type { Bus, BusStatus, KvBucket, Service } from "../port.ts";
+import type { Bus, BusStatus, Channel, ChannelListener, ChannelRoutes, KvBucket, Service } from "../port.ts";
 import { ReadOnlyError } from "../read_only.ts";
+import { openChannel } from "../messaging/channel.ts";
 import { serveRequests } from "../messaging/serve_requests.ts";
 
 /**
@@ -104,6 +105,10 @@ export class NatsBus implements Bus {
 
   serve(service: Service, signal: AbortSignal): Promise<void> {
     return serveRequests(this.core, service, signal);
+  }
+
+  openChannel(routes: ChannelRoutes, listener: ChannelListener): Channel {
+    return openChannel(this.core, routes, listener);
   }
 
   async close(): Promise<void> {

@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { PERMISSIONS_FILE, readPermissions } from "../../../agent/support/permissions_file.ts";
 import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 
 const LIST = "/etc/harmony-fleet/allowed-devices";
@@ -62,5 +63,25 @@ Deno.test("install.sh refuses a grant that is no class, no path below /dev or no
     ) {
       const { code, err } = await world.live([option]);
       assertEquals([code, err.includes(": must be a ")], [64, true], option);
+    }
+  }));
+
+Deno.test("install.sh allows exec and ports only when asked, and changes no other part of their file", () =>
+  InstallSandbox.use(async (world) => {
+    const release = await world.release("1.0.0");
+    const allowedAfter = async (...options: string[]) => {
+      const { code, err } = await world.live([...firstInstall(world, release), ...options]);
+      assertEquals([code, err], [0, ""]);
+      return await readPermissions(world.root);
+    };
+    assertEquals(await allowedAfter(), { exec: false, ports: [] });
+    assertEquals(await allowedAfter("--allow-exec"), { exec: true, ports: [] });
+    await world.write(world.device(PERMISSIONS_FILE), '\ufeff{"exec": true,\r\n"ports": [\r\n8080, 22]}\r\n');
+    assertEquals(await allowedAfter(), { exec: true, ports: [8080, 22] });
+    assertEquals(await allowedAfter("--allow-port=65535", "--allow-port=22"), { exec: true, ports: [22, 8080, 65535] });
+    assertEquals(await allowedAfter("--no-exec", "--allow-port=1", "--allow-port=none"), { exec: false, ports: [1] });
+    const tooMany = Array.from({ length: 32 }, (_, index) => `--allow-port=${index + 2}`);
+    for (const options of [["--allow-port=65536"], ["--allow-port=22,80"], ["--allow-exec", "--uninstall"], tooMany]) {
+      assertEquals((await world.live(["--from", release, ...options])).code, 64, options[0]);
     }
   }));

@@ -64,6 +64,9 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   "task list": "reads",
   "schedule list": "reads",
   "logs": "reads",
+  // These two change no resource, and fleetctl cannot know what a person does through them.
+  "exec": "reads",
+  "port-forward": "reads",
   "watch": "reads",
   "wait": "reads",
   "apply": [

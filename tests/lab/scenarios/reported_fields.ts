@@ -86,6 +86,7 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
     },
     logs: is(true),
     hostLogs: is(true),
+    support: is({ exec: false, ports: [] }),
     restart: is(true),
     recreate: is(true),
     binarySha256: prints(`sha256sum <${paths.agentLink} | cut -c 1-64`),

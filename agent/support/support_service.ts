@@ -1,0 +1,129 @@
+/**
+ * Serves `fleetctl exec` and `fleetctl port-forward`, as far as root on the device allows them.
+ *
+ * A request only opens a stream, and the stream's first message says what to do. So a request that arrives late or
+ * twice runs nothing: its client has gone, or has already sent that message.
+ *
+ * @module
+ */
+import { accepts } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { uuid } from "../../contracts/core/formats.ts";
+import { answerPrefix, streamRoutes, supportSubject } from "../../contracts/subjects.ts";
+import { decodeBody, type SupportRequest, supportRequest } from "../../contracts/support/documents.ts";
+import { type SupportPermissions, supportRefusal } from "../../contracts/support/permissions.ts";
+import { onAbort } from "../../lib/async.ts";
+import type { Bus, IncomingRequest } from "../../lib/bus/port.ts";
+import { type Clock, withDeadline } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import { relay } from "../../lib/bus/stream/relay.ts";
+import { refusalFrame, Stream, StreamEnded } from "../../lib/bus/stream/stream.ts";
+import { readPermissions } from "./permissions_file.ts";
+import { type CommandPorts, runCommand } from "./remote_command.ts";
+
+/** Maximum number of open streams. A browser opens up to six connections to one forwarded port. */
+export const STREAMS_MAX = 16;
+/** How long a stopping agent waits for Podman to take the order to end the open commands, in ms. */
+const HANG_UP_MS = 1_000;
+
+const STOPPING = "the device's agent is stopping";
+const FULL = `the device has ${STREAMS_MAX} open commands and connections, which is its limit; close one of them`;
+
+interface SupportOptions {
+  readonly deviceId: string;
+  /** The prefix of the device's paths. */
+  readonly root: string;
+  /** Null if the agent manages no containers. */
+  readonly containers: CommandPorts | null;
+  readonly clock: Clock;
+  readonly log: Logger;
+}
+
+export class SupportService {
+  readonly #options: SupportOptions;
+  /** The work on each open stream, by token. */
+  readonly #sessions = new Map<string, Promise<void>>();
+  readonly #requests = new Map<Stream, SupportRequest>();
+
+  constructor(options: SupportOptions) {
+    this.#options = options;
+  }
+
+  /** Reads the permissions again, and closes every stream that they do not allow. */
+  async enforcePermissions(): Promise<SupportPermissions> {
+    const allowed = await readPermissions(this.#options.root);
+    for (const [stream, request] of this.#requests) {
+      const refusal = supportRefusal(allowed, request);
+      if (refusal !== null) stream.close("NotAllowed", refusal);
+    }
+    return allowed;
+  }
+
+  /** Serves requests until the signal aborts. Never fails, because a device works without this service. */
+  async serve(bus: Pick<Bus, "openChannel" | "serve">, signal: AbortSignal): Promise<void> {
+    const { clock, deviceId, log } = this.#options;
+    const openChannel = bus.openChannel?.bind(bus);
+    if (openChannel === undefined) return;
+    const prefix = `${answerPrefix(deviceId)}.`;
+    const onRequest = ({ reply, respond }: IncomingRequest) => {
+      // Others can make NATS deliver a message here, but only an administrator can give it such a reply subject.
+      const token = reply.slice(prefix.length);
+      if (!reply.startsWith(prefix) || !accepts(uuid, token) || this.#sessions.has(token)) return;
+      if (signal.aborted) return respond(refusalFrame({ reason: "Interrupted", message: STOPPING }));
+      if (this.#sessions.size >= STREAMS_MAX) return respond(refusalFrame({ reason: "Busy", message: FULL }));
+      const { down, up } = streamRoutes(deviceId, token);
+      const stream = new Stream((listener) => openChannel({ incoming: down, outgoing: up }, listener), clock);
+      this.#sessions.set(token, this.#runSession(stream, signal).finally(() => this.#sessions.delete(token)));
+    };
+    await bus.serve?.({ subject: supportSubject(deviceId), onRequest }, signal)
+      .catch((error) => log.warn("cannot take support requests", { error: errorText(error) }));
+    await withDeadline(HANG_UP_MS, "end the commands", () => Promise.all(this.#sessions.values()), { clock })
+      .catch((error) => log.warn("a remote command may still run", { error: errorText(error) }));
+  }
+
+  async #runSession(stream: Stream, signal: AbortSignal): Promise<void> {
+    using _ = onAbort(signal, () => stream.close("Interrupted", STOPPING));
+    try {
+      const request = decodeBody(supportRequest, (await stream.read()).body);
+      this.#requests.set(stream, request);
+      await this.enforcePermissions();
+      stream.ended.throwIfAborted();
+      await this.#carryOut(request, stream);
+    } catch (error) {
+      if (error instanceof StreamEnded) stream.close(error.reason, error.message);
+      else stream.close(isFleetError(error, "E_EXEC_INTERRUPTED") ? "Interrupted" : "Failed", errorText(error));
+    } finally {
+      this.#requests.delete(stream);
+      stream[Symbol.dispose]();
+    }
+  }
+
+  async #carryOut({ dryRun, exec, port }: SupportRequest, stream: Stream): Promise<void> {
+    const { containers, log } = this.#options;
+    if (dryRun) return await stream.finish("end");
+    if (exec !== undefined) {
+      if (containers === null) {
+        throw new StreamEnded("NotFound", "it runs no containers, because Podman is not enabled (install.sh --podman)");
+      }
+      // The command is not logged, because its arguments may contain a password.
+      log.info("running a remote command", { deployment: exec.deployment, container: exec.container });
+      return await runCommand(exec, stream, containers);
+    }
+    if (port === undefined) throw new StreamEnded("Failed", "the request has neither a command nor a port");
+    using socket = await connectLocally(port);
+    socket.setNoDelay(true);
+    await relay(socket, stream);
+  }
+}
+
+async function connectLocally(port: number): Promise<Deno.TcpConn> {
+  try {
+    return await Deno.connect({ hostname: "127.0.0.1", port });
+  } catch (error) {
+    if (!(error instanceof Deno.errors.ConnectionRefused)) throw error;
+    throw new StreamEnded(
+      "NotFound",
+      `nothing listens on the device's 127.0.0.1:${port}; a container must publish its port`,
+    );
+  }
+}

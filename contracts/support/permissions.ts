@@ -1,0 +1,30 @@
+/**
+ * What root on a device allows `fleetctl exec` and `fleetctl port-forward` to do.
+ *
+ * @module
+ */
+import { type Decoded, type Decoder, flag, integer, list, object, optional } from "../core/codec.ts";
+import { detail } from "../core/formats.ts";
+
+export const tcpPort: Decoder<number> = integer(1, 65_535);
+export const allowedPorts: Decoder<number[]> = list(tcpPort, 32);
+
+export const supportPermissions = object({
+  exec: flag,
+  ports: allowedPorts,
+  problem: optional(detail),
+});
+
+export type SupportPermissions = Decoded<typeof supportPermissions>;
+
+/** Says why the permissions forbid a request, and what to do about it. Returns null if they allow it. */
+export function supportRefusal(
+  allowed: SupportPermissions,
+  { exec, port }: { readonly exec?: unknown; readonly port?: number },
+): string | null {
+  if (allowed.problem !== undefined) return `root on the device must correct ${allowed.problem}`;
+  const advice = "the device does not allow it; as root on the device, run: install.sh";
+  if (exec !== undefined && !allowed.exec) return `${advice} --allow-exec`;
+  if (port !== undefined && !allowed.ports.includes(port)) return `${advice} --allow-port ${port}`;
+  return null;
+}
