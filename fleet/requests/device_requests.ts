@@ -140,6 +140,10 @@ export class DeviceRequests {
       if (!isFleetError(error, "E_BUS_TIMEOUT")) return ignoreNoResponder(error);
       throw this.error("E_DEVICE_OFFLINE", `no answer in ${timeoutMs / 1_000} s; ${ifSilent}`);
     });
+    // Others can make a JetStream consumer deliver here, but such a message keeps the subject of its stored key.
+    if (message !== null && (message.reply || !message.subject.startsWith(`${answerPrefix(this.#device)}.`))) {
+      throw this.error("E_BUS_REJECTED", "the answer did not come from the device");
+    }
     return message?.data ?? null;
   }
 }

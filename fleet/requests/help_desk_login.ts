@@ -88,7 +88,7 @@ interface Request {
 export async function requestAsHelpDesk(
   { sender, tokens }: HelpDeskLink,
   { data, device, subject, timeoutMs, what }: Request,
-): Promise<{ readonly data: Uint8Array } | null> {
+): Promise<{ readonly data: Uint8Array; readonly subject: string; readonly reply?: string } | null> {
   using stack = new DisposableStack();
   const reply = `${answerPrefix(device)}.${stack.use(tokens.borrow(what)).token}`;
   async function exchange() {
