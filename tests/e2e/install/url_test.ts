@@ -88,7 +88,7 @@ Deno.test("install.sh can be piped into a shell, and does nothing if it is trunc
     const text = await assembleInstaller();
     const pipe = async (script: string) => {
       const args = ["-s", "--", "--root", world.root, ...firstInstall(world, `${host.origin}/fleet`)];
-      const env = { CURL_CA_BUNDLE: world.path("authority.pem") };
+      const env = { CURL_CA_BUNDLE: world.path("authority.pem"), FAKE_STATE: world.state };
       return (await tryProgram("sh", args, { env, stdin: script })).code;
     };
     const before = await world.tree();
