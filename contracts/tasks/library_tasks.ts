@@ -1,6 +1,7 @@
 /**
  * The library's types and decoders for the documents that contain a task run's spec. The library promises that every
- * spec has `systemUpgradeV1`. So these decoders refuse a reboot task, and no program mistakes one for a system upgrade.
+ * `TaskRunSpec` has `systemUpgradeV1`. So its decoders refuse a reboot task, and no program mistakes one for a system
+ * upgrade. The decoders whose names start with `any` accept both kinds of task.
  *
  * The product's own types of the same names are in `task_run.ts` and `task_schedule.ts`. They cover reboots too, and
  * are derived from the decoders. The library's types are written out instead, so that their documentation lists each
@@ -12,6 +13,8 @@ import { type Decoder, object, refined, structureOf } from "../core/codec.ts";
 import type { FailureReason, ProgressPoint } from "../history/history_records.ts";
 import type { TargetSelector } from "../resources/placement.ts";
 import type { StoredResource } from "../resources/resource.ts";
+import { taskAttempt } from "../updater/reboot.ts";
+import type { SystemUpgradeAttempt } from "../updater/system_upgrade.ts";
 import {
   emptyPolicy,
   type TASK_HISTORY_REASONS,
@@ -140,3 +143,32 @@ export type TaskScheduleSpec = {
 
 /** A stored schedule of system upgrades. */
 export type TaskSchedule = StoredResource<"TaskSchedule", TaskScheduleSpec, TaskScheduleStatus>;
+
+/** Decodes the spec of a system upgrade or a reboot. It ignores unknown fields; `validateManifest` finds typos. */
+export const anyTaskRunSpec: Decoder<AnyTaskRunSpec> = anyRunSpec;
+/** The spec of a run of any kind. It has exactly one of `systemUpgradeV1` and `rebootV1`. */
+export type AnyTaskRunSpec = {
+  readonly allowedGroups: string[];
+  readonly targetSelector: TargetSelector;
+  readonly deadlineSeconds: number;
+  readonly systemUpgradeV1?: Readonly<Record<never, never>>;
+  readonly rebootV1?: Readonly<Record<never, never>>;
+};
+
+/** Decodes the manifest of the plan of a system upgrade or a reboot. */
+export const anyTaskPlanManifest: Decoder<Omit<TaskPlanManifest, "spec"> & { readonly spec: AnyTaskRunSpec }> =
+  anyPlanManifest;
+
+/** Decodes the history record of a system upgrade or a reboot. */
+export const anyTaskHistoryRecord: Decoder<Omit<TaskHistoryRecord, "spec"> & { readonly spec: AnyTaskRunSpec }> =
+  anyHistoryRecord;
+
+/** Decodes the spec of a schedule of system upgrades or reboots. It ignores unknown fields. */
+export const anyTaskScheduleSpec: Decoder<Omit<TaskScheduleSpec, "template"> & { readonly template: AnyTaskRunSpec }> =
+  anyScheduleSpec;
+
+/**
+ * Decodes a task's order to one device. A reboot has the `operation` `RebootV1`, and its `bootId` names the boot that it
+ * ends. `systemUpgradeStatus` decodes the device's answer to both kinds of order.
+ */
+export const anyTaskAttempt: Decoder<SystemUpgradeAttempt & { readonly bootId?: string }> = taskAttempt;

@@ -222,13 +222,20 @@ export type TaskPlanChunk = {
  * Decodes a list of the canaries on which one deployment was healthy when a task run was planned. Together, these lists
  * are the plan's *baseline*.
  */
-export const deploymentBaseline = object({
+export const deploymentBaseline: Decoder<DeploymentBaseline> = object({
   deploymentId: uuid,
   name: resourceName,
   canaries: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
 });
 /** The canaries on which one deployment was healthy when a task run was planned. */
-export type DeploymentBaseline = Decoded<typeof deploymentBaseline>;
+export type DeploymentBaseline = {
+  /** The deployment's UID. */
+  readonly deploymentId: string;
+  /** The deployment's name. */
+  readonly name: string;
+  /** The ids of the canaries. */
+  readonly canaries: string[];
+};
 
 /** Key in `task-plan` of one {@link DeploymentBaseline}. */
 export function baselineKey(runId: string, nonce: string, index: number): string {

@@ -86,6 +86,15 @@ function encode(schema: number, seq: number, body: unknown): { bytes: Uint8Array
 /**
  * Encodes a journal.
  *
+ * @example
+ * ```ts
+ * import { encodeJournal } from "@nationtech/harmony-fleet/journal";
+ * import { assertMatch } from "@std/assert";
+ *
+ * const bytes = encodeJournal({ schema: 1, seq: 7, body: { boots: 3 } }, 1_024);
+ * assertMatch(new TextDecoder().decode(bytes), /^{"body":{"boots":3},"schema":1,"seq":7,"sha256":"\w{64}"}\n$/);
+ * ```
+ *
  * @param content Schema, sequence number, and a body that JSON can express
  * @param maxBytes Maximum size of the file
  * @throws {FleetError} `E_JOURNAL_TOO_LARGE`; `E_CANONICAL` for a body that JSON cannot express
@@ -114,6 +123,19 @@ function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
 
 /**
  * Reads a journal.
+ *
+ * @example
+ * ```ts
+ * import { decodeJournal, encodeJournal, integer, JournalCorruptError, object } from "@nationtech/harmony-fleet";
+ * import { assertEquals, assertThrows } from "@std/assert";
+ *
+ * const reader = { schema: 1, body: object({ boots: integer(0) }), maxBytes: 1_024 };
+ * const bytes = encodeJournal({ schema: 1, seq: 7, body: { boots: 3 } }, reader.maxBytes);
+ * assertEquals(decodeJournal(bytes, reader).body, { boots: 3 });
+ *
+ * const torn = bytes.subarray(0, 20);
+ * assertThrows(() => decodeJournal(torn, reader), JournalCorruptError);
+ * ```
  *
  * @param bytes The whole file
  * @param reader Schema, decoder of the body, byte limit

@@ -96,7 +96,18 @@ export async function replaceFileWith<T>(
 }
 
 /**
- * Replaces a file with the given bytes.
+ * Replaces a file with the given bytes. After a power cut, the file has either its old or its new content.
+ *
+ * @example
+ * ```ts
+ * import { osFileSystem, replaceFile } from "@nationtech/harmony-fleet/durable";
+ * import { assertEquals } from "@std/assert";
+ *
+ * const path = await Deno.makeTempFile();
+ * await replaceFile(osFileSystem, path, new TextEncoder().encode("port = 80"), { mode: 0o600 });
+ * assertEquals(await Deno.readTextFile(path), "port = 80");
+ * await Deno.remove(path);
+ * ```
  *
  * @param fs The file system
  * @param path The file to replace; its directory must exist

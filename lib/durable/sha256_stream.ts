@@ -12,11 +12,11 @@ import type { FileSystem } from "./file_system.ts";
  *
  * @example
  * ```ts
- * import { Sha256Stream } from "./sha256_stream.ts";
+ * import { Sha256Stream } from "@nationtech/harmony-fleet/digest";
  * import { assertEquals } from "@std/assert";
  *
  * const digest = new Sha256Stream(3);
- * digest.update(new TextEncoder().encode("abc"));
+ * for await (const chunk of new Blob(["a", "bc"]).stream()) digest.update(chunk);
  * assertEquals(digest.hex(), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
  * ```
  */

@@ -537,6 +537,8 @@ export {
 export {
   CANARY_LABEL,
   CANARY_VALUE,
+  type DeploymentBaseline,
+  deploymentBaseline,
   emptyPolicy,
   isTerminalRun,
   LEFT_OUT_REASONS,
@@ -566,6 +568,12 @@ export {
 } from "../../contracts/tasks/task_schedule.ts";
 export { WEEKDAYS } from "../../contracts/core/weekdays.ts";
 export {
+  anyTaskAttempt,
+  anyTaskHistoryRecord,
+  anyTaskPlanManifest,
+  type AnyTaskRunSpec,
+  anyTaskRunSpec,
+  anyTaskScheduleSpec,
   type TaskHistoryRecord,
   taskHistoryRecord,
   type TaskPlanManifest,

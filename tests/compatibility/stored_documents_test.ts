@@ -18,7 +18,6 @@ import { storedDeploymentChange, workloadKey } from "../../contracts/history/his
 import { podmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/resources/operator_info.ts";
-import { taskAttempt } from "../../contracts/updater/reboot.ts";
 import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/history/stable_versions.ts";
@@ -27,7 +26,7 @@ import { packageList, packageListDigest } from "../../contracts/devices/package_
 import { serverMove } from "../../contracts/devices/server_move.ts";
 import { storedSecret } from "../../contracts/history/stored_secret.ts";
 import { systemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
-import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contracts/tasks/task_run.ts";
+import { anyTaskAttempt, anyTaskHistoryRecord, anyTaskPlanManifest, taskPlanChunk } from "../../mod.ts";
 import { KEYS, REVOCATIONS, TOKENS } from "../../fleet/logins/records.ts";
 import { decodeDocument } from "../../fleet/stores/resource_document.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
@@ -64,15 +63,15 @@ const DECODERS: Readonly<
   "device-heartbeat": () => heartbeat,
   "agent-upgrade-intent": () => agentUpgradeAttempt,
   "agent-upgrade-status": () => agentUpgradeStatus,
-  "system-upgrade-intent": () => taskAttempt,
+  "system-upgrade-intent": () => anyTaskAttempt,
   "system-upgrade-status": () => systemUpgradeStatus,
-  "task-plan": (key) => key.includes(".") ? taskPlanChunk : taskPlanManifest,
+  "task-plan": (key) => key.includes(".") ? taskPlanChunk : anyTaskPlanManifest,
   "release-rollout": (key) => {
     if (Object.values(STABLE_VERSIONS_PREFIX).some((prefix) => key.startsWith(prefix))) return stableVersions;
     return key.startsWith(GOOD_WORKLOADS_PREFIX) ? goodWorkloads : rolloutRecord;
   },
   "task-history": (key) =>
-    key.startsWith(workloadKey("")) ? podmanV0 : HISTORY_DECODERS[key.split(".", 1).join()] ?? taskHistoryRecord,
+    key.startsWith(workloadKey("")) ? podmanV0 : HISTORY_DECODERS[key.split(".", 1).join()] ?? anyTaskHistoryRecord,
   "device-groups": () => deviceGroups,
   "fleet-secrets": () => storedSecret,
   "device-secrets": () => (value, path) => ("base64" in Object(value) ? deliveredSecret : deliveredLogin)(value, path),
