@@ -81,7 +81,7 @@ spec:
   singular: "release",
   plural: "releases",
   aliases: ["rel", "frel"],
-  summary: "an agent release: a version of the agent, and the devices that should run it",
+  summary: "an agent release: a version of the agent for a set of devices",
   emptyHint: "see 'fleetctl apply --help' for an example",
 
   columns: (nowMs) => [

@@ -64,7 +64,7 @@ spec:
           priority: 1
       schema:
         openAPIV3Schema:
-          description: "An agent release: a version of the agent, and the devices that should run it."
+          description: "An agent release: a version of the agent for a set of devices."
           type: object
           required:
             - spec
