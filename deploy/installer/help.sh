@@ -106,7 +106,7 @@ remembered):
                              group, unless that file exists
   --join-uses N              how many devices may join with that file (default:
                              1)
-  --backup-dir DIR           where a daily timer keeps the last seven backups
+  --backup-dir DIR           where a daily timer keeps a week of backups
                              (default: /var/backups/harmony-control)
   --no-backups               turn that timer off; --backup-dir turns it on again
   --restore DIR              on an empty server, restore this backup, or the

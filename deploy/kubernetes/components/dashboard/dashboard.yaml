@@ -3,7 +3,10 @@ kind: Deployment
 metadata:
   name: fleet-dashboard
 spec:
+  # Two dashboards with a help desk could mix up a device's answers.
   replicas: 1
+  strategy:
+    type: Recreate
   selector:
     matchLabels:
       app.kubernetes.io/name: fleet-dashboard
