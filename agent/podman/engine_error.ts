@@ -170,3 +170,11 @@ export function isPortTakenForPasta(error: unknown): boolean {
 export function namesTakenPort(message: string): boolean {
   return /address already in use|failed to bind port|cannot expose privileged port/i.test(message);
 }
+
+/**
+ * Whether a command's standard error ends with Podman's report of a broken connection to the command. That happens if
+ * the command exits with input unread. Podman then drops the output that it has not yet passed on.
+ */
+export function isAttachBroken(stderrTail: string): boolean {
+  return /Error: (read|write) unixpacket .*\/attach: .*\n$/.test(stderrTail);
+}

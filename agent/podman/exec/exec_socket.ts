@@ -70,7 +70,7 @@ export async function copyOutput(socket: ByteReader, hasTerminal: boolean, sink:
   }
 }
 
-/** Treats a reset as the end. If a command leaves input unread, a reset follows its complete output. */
+/** Treats a reset as the end. If a command leaves input unread, a reset follows all that Podman has sent. */
 function endAtReset(error: unknown): null {
   if (error instanceof Deno.errors.ConnectionReset) return null;
   throw error;

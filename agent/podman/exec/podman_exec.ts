@@ -15,6 +15,7 @@ import { systemClock, withDeadline } from "../../../lib/deadline.ts";
 import { anyString } from "../api/podman_answers.ts";
 import { containerPath, decodeAnswer, PodmanApi } from "../api/podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS } from "../api/podman_http.ts";
+import { isAttachBroken } from "../engine_error.ts";
 import { copyOutput, upgrade } from "./exec_socket.ts";
 import type { CommandSpec, ContainerExec, OutputSink, RunningCommand } from "./port.ts";
 
@@ -41,6 +42,8 @@ const EXIT_RECORD_MS = 2_000;
 const EXIT_POLL_MS = 100;
 /** How often a command with a slow or stalled reader checks whether its container is exiting, in ms. */
 const STALL_CHECK_MS = 5_000;
+/** How much of the end of standard error is searched for an error of Podman itself, in bytes. */
+const TAIL_BYTES = 256;
 
 const START = "start the command";
 const execState = object({ Running: flag, ExitCode: integer(Number.MIN_SAFE_INTEGER) });
@@ -148,7 +151,11 @@ class PodmanCommand implements RunningCommand {
 
   async wait(sink: OutputSink): Promise<number> {
     void this.#watchWhileStalled();
+    let stderrTail = "";
     const copying = copyOutput(this.#socket, this.#spec.terminal !== undefined, async (kind, bytes) => {
+      if (kind === "stderr") {
+        stderrTail = stderrTail.slice(-TAIL_BYTES) + String.fromCharCode(...bytes.subarray(-TAIL_BYTES));
+      }
       this.#isWaitingForSink = true;
       await sink(kind, bytes);
       this.#isWaitingForSink = false;
@@ -158,6 +165,9 @@ class PodmanCommand implements RunningCommand {
     const code = isComplete ? await this.#exitCode().catch(() => null) : null;
     if (code === null) throw interruption("Podman closed the connection before the command had ended");
     this.#needsHangUp = false;
+    if (code === 0 && isAttachBroken(stderrTail)) {
+      throw interruption("the command exited with 0 but left input unread, so Podman may have cut its output");
+    }
     return code;
   }
 

@@ -57,9 +57,11 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     assert(input.equals(stdio.stdout.bytes));
     assertMatch(terminal.stderr, /ignoring --tty/);
   });
-  await t.step("ends with a command that leaves its input unread", async () => {
-    const { code, out } = await run("echo done", ["-i"], new MemoryStdio(new Uint8Array(5_000_000)));
-    assertEquals([code, out], [0, "done\n"]);
+  await t.step("exits with 0 only after complete output, if the command leaves its input unread", async () => {
+    const input = new MemoryStdio(new Uint8Array(5_000_000));
+    const { code, err, out } = await run("busybox head -c 1000000 /dev/zero", ["-i"], input);
+    if (code === 0) assertEquals(out.length, 1_000_000);
+    else assertMatch(err, /left input unread/);
   });
   await t.step("refuses a container that is not the agent's", async () => {
     await podman.podman("create", "--name=web.foreign", image, "true");
