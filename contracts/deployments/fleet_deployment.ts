@@ -86,6 +86,16 @@ export type FleetDeploymentSpec = {
  */
 export const EXPIRED_START_BY = "1970-01-01T00:00:00.000Z";
 
+/**
+ * Decodes an image reference in a status. It is lenient, so that a form of reference which a later release allows does
+ * not make a whole status unreadable.
+ */
+export const reportedImage: Decoder<string> = text({
+  what: "an image",
+  maxChars: IMAGE_MAX_CHARS,
+  pattern: /^[!-~]+$/,
+});
+
 const servingWorkload = oneOf(["desired", "previous", "restored", "none"]);
 
 /** Decodes the status of a deployment: counts and one bounded error, never a list of devices. */
@@ -115,6 +125,10 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
   lastGoodGeneration: described(
     "The generation of the last stable workload. New devices run that workload until their wave starts.",
     optional(integer(1)),
+  ),
+  changedImages: described(
+    "The images that the previous stable workload lacks. Absent if it lacks all or none.",
+    optional(list(reportedImage, DEPLOYMENT_CONTAINERS_MAX)),
   ),
   valueChange: described(
     "The secret or label that is being rolled out, until it is stable.",
@@ -149,6 +163,7 @@ export type FleetDeploymentStatus = {
   readonly rollout?: RolloutStatus;
   readonly workloadGeneration?: number;
   readonly lastGoodGeneration?: number;
+  readonly changedImages?: string[];
   readonly valueChange?: ValueChange;
   readonly secretProblems?: SecretProblem[];
   readonly window?: {
@@ -366,16 +381,6 @@ export const DEPLOYMENT_REASONS = [
 ] as const;
 /** One of {@link DEPLOYMENT_REASONS}. */
 export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];
-
-/**
- * Decodes an image reference in a status. It is lenient, so that a form of reference which a later release allows does
- * not make a whole status unreadable.
- */
-export const reportedImage: Decoder<string> = text({
-  what: "an image",
-  maxChars: IMAGE_MAX_CHARS,
-  pattern: /^[!-~]+$/,
-});
 
 /**
  * Decodes a status in `deployment-status`, keyed `<device>.<deployment UID>`. The device writes it on transitions and

@@ -119,6 +119,7 @@ pure("FleetDeployment validates every field", () => {
     },
     workloadGeneration: 3,
     lastGoodGeneration: 1,
+    changedImages: ["registry.example/app:2"],
     valueChange: { type: "secret", name: "key", group: "edge", device: "device-1", action: "removed" },
     secretProblems: [{ reason: "NotSet", secret: "key", devices: 1 }],
     placement: { allowedGroups: ["edge"], matchLabels: { site: "lab" }, generation: 2 },

@@ -15,7 +15,7 @@ import type { Change } from "../rollout/change.ts";
 import { summaryIn } from "../rollout/migration.ts";
 import type { ValueSource } from "../secrets/device_values.ts";
 import type { Report } from "./reports.ts";
-import { workloadTitle } from "../display/images.ts";
+import { changedImages, workloadTitle } from "../display/images.ts";
 
 /**
  * A deployment's default trial period (soak) is this many times as long as an agent release's. An agent checks its
@@ -113,7 +113,7 @@ export function subjectOf(uid: string, part: Part): string {
 export const deploymentChange = memoize(({ metadata, spec, status }: FleetDeployment): Change => ({
   noun: "deployment",
   attemptNoun: "change",
-  title: workloadTitle(spec.podmanV0),
+  title: deploymentTitle(spec, status),
   processText: "a container during its soak",
   uid: resourceIdentity(metadata).uid,
   subject: subjectOf(resourceIdentity(metadata).uid, "version"),
@@ -125,6 +125,18 @@ export const deploymentChange = memoize(({ metadata, spec, status }: FleetDeploy
   // label instead of the containers, so ignore it.
   summary: status?.valueChange === undefined ? summaryIn({ metadata, status }) : undefined,
 }));
+
+/** Names a deployment's workload by the images that it changes, unless the status describes an earlier workload. */
+function deploymentTitle(spec: FleetDeployment["spec"], status: FleetDeployment["status"]): string {
+  const isCurrent = status?.rollout?.identity === workloadIdentity(spec);
+  return workloadTitle(spec.podmanV0, isCurrent ? status.changedImages : undefined);
+}
+
+/** The images that a deployment's workload changes, compared with the stable workload that an undo would restore. */
+export function changedImagesOf({ resource: { spec }, stable }: StagedDeployment): string[] | undefined {
+  const present = stable.findIndex(({ digest }) => digest === workloadVersion(spec.podmanV0));
+  return changedImages(spec.podmanV0, stable[present + 1]?.podmanV0);
+}
 
 export function isStableVersion(
   { resource, stable }: StagedDeployment,

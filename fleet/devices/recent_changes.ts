@@ -16,6 +16,7 @@ import { valueChangeText } from "../secrets/catalog.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
 import { isSilent } from "./health.ts";
 import { workloadTitle } from "../display/images.ts";
+import { imagesChangedBy } from "../rollout/changed_images.ts";
 
 /** The `subject` of a {@link RecentChange} that is a system upgrade, which belongs to no release or deployment. */
 export const SYSTEM_SUBJECT = "system";
@@ -178,7 +179,8 @@ function deploymentChanges(
   if (!areOnlyValuesNew || isRolloutRecent) {
     const known = entry?.version === version ? entry?.document : past.rollouts.find((one) => one.version === version);
     const digest = version === undefined ? `generation ${generation}` : `workload ${version}`;
-    const title = known?.podmanV0 === undefined ? digest : workloadTitle(known.podmanV0);
+    const changed = rollout && rollout.version === version ? imagesChangedBy(rollout, past.rollouts) : undefined;
+    const title = known?.podmanV0 === undefined ? digest : workloadTitle(known.podmanV0, changed);
     changes.push({ subject, title: `${title} of ${subject}`, version, atMs: startedMs });
   }
 

@@ -39,11 +39,24 @@ export function imagesOf({ containers }: PodmanV0): string[] {
 }
 
 /**
+ * The images of a workload that an earlier workload lacks. Undefined if they do not narrow the change down: the earlier
+ * workload is unknown, or it lacks all images or none.
+ */
+export function changedImages(workload: PodmanV0, earlier: PodmanV0 | undefined): string[] | undefined {
+  const kept = earlier === undefined ? [] : imagesOf(earlier);
+  const images = imagesOf(workload);
+  const changed = images.filter((image) => !kept.includes(image));
+  return changed.length > 0 && changed.length < images.length ? changed : undefined;
+}
+
+/**
  * Names a workload, such as `app:1.4, redis:7 (workload 3fa9c2d1e07b)`. The digest tells apart two workloads that
  * differ only in a setting.
+ *
+ * @param changed The images to name. Default all
  */
-export function workloadTitle(workload: PodmanV0): string {
+export function workloadTitle(workload: PodmanV0, changed: readonly string[] = imagesOf(workload)): string {
   const images = imagesOf(workload);
-  const named = images.slice(0, NAMED_IMAGES_MAX).map((image) => shortImage(image, images));
-  return `${partialList(named, images.length)} (workload ${workloadVersion(workload)})`;
+  const named = changed.slice(0, NAMED_IMAGES_MAX).map((image) => shortImage(image, images));
+  return `${partialList(named, changed.length)} (workload ${workloadVersion(workload)})`;
 }

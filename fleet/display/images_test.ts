@@ -1,5 +1,5 @@
 import { assertEquals, assertMatch } from "@std/assert";
-import { shortImage, workloadTitle } from "./images.ts";
+import { changedImages, shortImage, workloadTitle } from "./images.ts";
 
 Deno.test("shortImage() keeps the tag, and as much of the path as tells two repositories apart", () => {
   const image = "registry.example:5000/shop/app:1.4";
@@ -15,4 +15,15 @@ Deno.test("workloadTitle() names up to three images before the digest", () => {
   assertMatch(title("a", "a", "b"), /^a:1, b:1 \(workload \w{12}\)$/);
   assertMatch(title("a", "b", "c"), /^a:1, b:1, c:1 \(workload \w{12}\)$/);
   assertMatch(title("a", "b", "c", "d"), /^a:1, b:1, c:1 and 1 more \(workload \w{12}\)$/);
+});
+
+Deno.test("changedImages() lists the new images only if some others stay", () => {
+  const workload = (...images: string[]) => ({
+    containers: images.map((image, index) => ({ name: `c${index}`, image })),
+  });
+  const next = workload("db:1", "api:2", "api:2");
+  assertEquals(changedImages(next, workload("api:1", "db:1")), ["api:2"]);
+  for (const earlier of [undefined, next, workload("db:0", "api:1")]) {
+    assertEquals(changedImages(next, earlier), undefined);
+  }
 });

@@ -75,7 +75,7 @@ export class FleetView {
    * The rollouts that were held because devices went offline or kept crashing, newest first, including those of deleted
    * resources.
    */
-  harmfulRollouts: readonly HarmfulRollout[] = [];
+  harmfulRollouts: readonly (HarmfulRollout & { readonly changedImages?: readonly string[] | undefined })[] = [];
 
   /**
    * What each device installed shortly before it went offline or began to crash. Covers only a sample of such devices.

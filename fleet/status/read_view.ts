@@ -18,6 +18,7 @@ import { type FleetAccess } from "../ports/fleet_access.ts";
 import { explainChanges } from "../history/changes.ts";
 import { mayBeAtFault, offersUndo } from "../history/rollback_targets.ts";
 import { STAGED } from "../kinds/staged.ts";
+import { imagesChangedBy } from "../rollout/changed_images.ts";
 import { lateFromMs } from "../tasks/run_record.ts";
 import { hasOperatorCapability, isUnseenReboot } from "../resources/old_operator.ts";
 import { readChangesOfSample } from "./change_sample.ts";
@@ -129,7 +130,8 @@ export async function readHarmfulRollouts(view: FleetView, fleet: FleetAccess): 
   view.harmfulRollouts = [
     ...releases.found.map((record) => ({ kind: "AgentRelease" as const, record })),
     ...deployments.found.map((record) => ({ kind: "FleetDeployment" as const, record })),
-  ].filter(({ record }) => record.died !== undefined);
+  ].filter(({ record }) => record.died !== undefined)
+    .map((harmful) => ({ ...harmful, changedImages: imagesChangedBy(harmful.record, deployments.found) }));
   return releases.problem ?? deployments.problem;
 }
 

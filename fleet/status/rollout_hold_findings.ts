@@ -14,7 +14,7 @@ import { isSilent } from "../devices/health.ts";
 import { counted, someNames } from "../display/format.ts";
 import { workloadTitle } from "../display/images.ts";
 import { describeAction, devicesAction, type Hint, hint, rolloutAction } from "../display/suggestions.ts";
-import { targetCounts } from "../kinds/staged.ts";
+import { changeOf, targetCounts } from "../kinds/staged.ts";
 import { isPlacedOn } from "../resources/placement.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { dyingText, hasSucceeded, holdInForce } from "../rollout/conditions.ts";
@@ -54,7 +54,7 @@ function valueRollbackFor(resource: StagedResource) {
 export function changeTitle(resource: StagedResource): string {
   const change = valueChangeOf(resource);
   if (change !== undefined) return `The ${valueChangeText(change)}`;
-  return resource.kind === "AgentRelease" ? `Version ${resource.spec.version}` : workloadTitle(resource.spec.podmanV0);
+  return resource.kind === "AgentRelease" ? `Version ${resource.spec.version}` : changeOf(resource).title;
 }
 
 function succeededOn(resource: StagedResource): number {
@@ -275,7 +275,7 @@ function withoutCause(line: string, { message }: RolloutHold): string {
  */
 export function unrecoveredDeviceFindings(view: FleetView, nowMs: number, others: readonly Finding[]): Finding[] {
   const findings: Finding[] = [];
-  for (const { kind, record, record: { died, name, podmanV0, version } } of view.harmfulRollouts) {
+  for (const { changedImages, kind, record, record: { died, name, podmanV0, version } } of view.harmfulRollouts) {
     if (died === undefined) continue;
     const { dying: code, noun } = WORDS[kind];
     const subject = `${noun}/${name}`;
@@ -291,7 +291,7 @@ export function unrecoveredDeviceFindings(view: FleetView, nowMs: number, others
       code,
       urgent,
       subject,
-      what: `${podmanV0 === undefined ? numbered : workloadTitle(podmanV0)} has left ${devices} down`,
+      what: `${podmanV0 === undefined ? numbered : workloadTitle(podmanV0, changedImages)} has left ${devices} down`,
       why: [`Still down since they installed it: ${someNames(dead)}`, ...otherChangeLines(view, subject, dead[0])],
       since: died.at,
       next: "No undo or other change reaches a device until it connects. Restart those that stay down, or repair " +

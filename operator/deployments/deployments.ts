@@ -13,6 +13,7 @@ import { deviceId, uuid } from "../../contracts/core/formats.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { roundRecord, versionedDeployment } from "../../fleet/deployments/deployment_history.ts";
 import { wasPlaced } from "../../fleet/deployments/removal.ts";
+import { changedImagesOf } from "../../fleet/deployments/staged_deployment.ts";
 import { type DeviceState, deviceStateAt } from "../../fleet/devices/device_state.ts";
 import { bestStateOf } from "../../fleet/status/outages.ts";
 import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
@@ -176,6 +177,7 @@ export class Deployments {
       rollout: { ...this.#staging.rollouts[shown].summaryOf(resource, record), identity, startedAt },
       workloadGeneration,
       lastGoodGeneration: deployment.stable[0]?.generation,
+      changedImages: changedImagesOf(deployment),
       valueChange: record.round?.change,
       placement,
       retained,

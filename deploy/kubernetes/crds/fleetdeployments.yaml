@@ -1339,6 +1339,16 @@ spec:
                   format: int64
                   minimum: 1
                   maximum: 9007199254740991
+                changedImages:
+                  description: "The images that the previous stable workload lacks. Absent if it lacks all or none. Up to 64 items. Each
+                    item: an image, up to 456 characters."
+                  type: array
+                  maxItems: 64
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 456
+                    pattern: ^[!-~]+$
                 valueChange:
                   description: The secret or label that is being rolled out, until it is stable.
                   type: object

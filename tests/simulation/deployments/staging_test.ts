@@ -1,9 +1,12 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { historyFilter } from "../../../contracts/history/history_records.ts";
 import { versionOf } from "../../../fleet/history/content.ts";
 import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import { workloadEntry } from "../../../fleet/deployments/entries.ts";
+import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import { imagesChangedBy } from "../../../fleet/rollout/changed_images.ts";
+import { changeTitle } from "../../../fleet/status/rollout_hold_findings.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
@@ -402,4 +405,29 @@ test("a device that has never reported does not get the change while the first w
   await world.run(4);
   const entries = await documents(world, BUCKETS.desiredState, "enrolled.>");
   assertEquals(entries.flatMap(({ podmanV0 }) => podmanV0 ?? []), [image("a").podmanV0]);
+});
+
+test("a change is named by the images that it changes, also once it is stable or has been replaced", async (world) => {
+  const deploy = (app: string, cache: string) => {
+    const other = { name: "cache", image: `registry.example/cache:${cache}` };
+    return world.deploy({ podmanV0: { containers: [...image(app).podmanV0.containers, other] }, soakSeconds: 25 });
+  };
+  const named = async () => changeTitle(await world.deployment()).replace(/ \(workload.*/, "");
+  await start(world, 12);
+  await deploy("a", "a");
+  await world.untilCondition("Ready AllReady");
+  await world.run(4);
+  assertEquals(await named(), "cache:a");
+  await deploy("crash", "a");
+  await world.untilCondition("Stalled Held");
+  assertEquals(await named(), "app:crash");
+  assertStringIncludes(conditionOf(await world.deployment(), "Held")?.message ?? "", " app:crash (workload");
+  await deploy("a", "b");
+  await world.untilCondition("Ready AllReady");
+  assertEquals(await named(), "cache:b");
+
+  const fleet = busFleet(world.broker.connect(), world.store, () => world.clock.nowMs());
+  const { found } = await fleet.deploymentRollouts(WEB);
+  const recorded = found.map((record) => imagesChangedBy(record, found)?.join().replace("registry.example/", ""));
+  assertEquals(recorded, ["cache:b", "app:crash", "cache:a", undefined]);
 });
