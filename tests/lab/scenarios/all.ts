@@ -35,6 +35,7 @@ import { REBOOTS } from "./reboots.ts";
 import { RECOVERY } from "./recovery.ts";
 import { REPORTED_FIELDS } from "./reported_fields.ts";
 import { RESUMED_PULLS } from "./resumed_pulls.ts";
+import { STABLE_ADDRESSES } from "./stable_addresses.ts";
 import { STACKS } from "./stacks.ts";
 import { SYSTEM_UPGRADES } from "./system_upgrades.ts";
 import { TASK_RUNS } from "./task_runs.ts";
@@ -77,6 +78,7 @@ export const SCENARIOS: readonly Scenario[] = [
   DISK_USE,
   ...GRANTS,
   ...STACKS,
+  STABLE_ADDRESSES,
   COMPOSE_STACK,
   ...REBOOTS,
   ...RECOVERY,
