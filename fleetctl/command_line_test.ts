@@ -166,6 +166,13 @@ Deno.test("fleetctl gives help with examples, and the version", async () => {
   for (const [code, meaning] of EXIT_MEANINGS) assert(unwrapped.includes(`${code}  ${meaning}`), meaning);
 });
 
+Deno.test("the help describes each kind in one line, because a wrapped line would lose its indent", async () => {
+  const help = await parseLine("--help");
+  assert(help.kind === "text");
+  const kinds = help.text.split("\n\n").find((paragraph) => paragraph.startsWith("  device "));
+  assertEquals(kinds?.split("\n").length, RESOURCE_KINDS.length);
+});
+
 Deno.test("fleetctl accepts every name of every kind, and suggests one for a typo", async () => {
   for (const kind of RESOURCE_KINDS) {
     for (const name of namesOfKind(kind)) {
