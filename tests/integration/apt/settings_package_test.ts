@@ -1,0 +1,178 @@
+/** Builds the example of a settings package, and installs it with the real dpkg into a temporary folder. */
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { cpSync, existsSync } from "node:fs";
+import { dirname } from "node:path";
+import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
+import { findProgram } from "../../../testing/find_program.ts";
+import { type ProgramResult, runProgram, tryProgram } from "../../../testing/run_program.ts";
+
+const CONFIG = "device/etc/harmony-fleet";
+const SOURCES = "device/etc/apt/sources.list";
+const PIN = "device/etc/apt/preferences.d/harmony-fleet-debian-13";
+const HOST_FILE = "etc/systemd/journald.conf.d/50-fleet-settings.conf";
+const DEBIAN_12 = "deb http://mirror.example/debian bookworm main\n";
+
+/** A folder with a team's copy of the example in `settings/`, and the files of the device `till-1` in `device/`. */
+class Workspace {
+  constructor(readonly folder: string) {}
+
+  write(files: Readonly<Record<string, string>>): void {
+    for (const [path, text] of Object.entries(files)) {
+      Deno.mkdirSync(dirname(`${this.folder}/${path}`), { recursive: true });
+      Deno.writeTextFileSync(`${this.folder}/${path}`, text);
+    }
+  }
+
+  read(path: string): string {
+    return Deno.readTextFileSync(`${this.folder}/${path}`);
+  }
+
+  has(path: string): boolean {
+    return existsSync(`${this.folder}/${path}`);
+  }
+
+  build(): Promise<ProgramResult> {
+    return tryProgram(`${REPOSITORY_ROOT}/deploy/apt/build-settings.sh`, ["settings", "apt"], { cwd: this.folder });
+  }
+
+  /** Builds and installs the package, and returns dpkg's error output. */
+  async install(): Promise<string> {
+    const built = await this.build();
+    assertEquals([built.code, built.err], [0, ""]);
+    const path = `${this.folder}/${built.out.trim()}`;
+    const options = [
+      `--root=${this.folder}/device`,
+      "--log=/dev/null",
+      "--force-not-root,script-chrootless,depends,bad-path,confold",
+    ];
+    const { code, err } = await tryProgram("dpkg", [...options, "--install", path]);
+    assertEquals(code, 0, err);
+    await Deno.remove(path);
+    return err;
+  }
+}
+
+const ignore = findProgram("dpkg") === null;
+
+function test(title: string, fn: (space: Workspace) => Promise<void>): void {
+  Deno.test(ignore ? `${title} (skipped: needs dpkg)` : title, { ignore }, async () => {
+    const space = new Workspace(await Deno.makeTempDir({ prefix: "fleet settings " }));
+    try {
+      cpSync(`${REPOSITORY_ROOT}/examples/settings`, `${space.folder}/settings`, { recursive: true });
+      space.write({
+        [`${CONFIG}/agent.json`]: '{ "deviceId": "till-1" }',
+        [SOURCES]: DEBIAN_12,
+        "device/etc/os-release": "VERSION_CODENAME=bookworm\n",
+        "device/run/utmp": "",
+        "device/var/lib/dpkg/status": "",
+      });
+      await fn(space);
+    } finally {
+      await Deno.remove(space.folder, { recursive: true });
+    }
+  });
+}
+
+test("the example as shipped brings its file and its package, and leaves grants and sources alone", async (space) => {
+  space.write({ [`device/${HOST_FILE}`]: "by hand", [`${CONFIG}/allowed-devices`]: "/dev/snd\n" });
+  assertEquals((await space.install()).match(/.*failed.*/), null);
+  assertEquals(space.read(`device/${HOST_FILE}`), space.read(`settings/files/${HOST_FILE}`));
+  assertMatch(space.read("device/var/lib/dpkg/status"), /^Depends: usbutils$/m);
+  assertEquals([space.read(SOURCES), space.read(`${CONFIG}/allowed-devices`)], [DEBIAN_12, "/dev/snd\n"]);
+  assertEquals([PIN, `${CONFIG}/support.json`, "device/etc/sysctl.d"].filter((path) => space.has(path)), []);
+});
+
+test("the example's grants work when saved on Windows, and a later version withdraws them", async (space) => {
+  const fromWindows = (text: string) => `\ufeff${text.trim().replaceAll("\n", "\r\n")}`;
+  space.write({
+    "settings/grants": fromWindows(space.read("settings/grants").replaceAll(/^# (--[^,\n]+)$/gm, "$1 # why")),
+    "settings/control": fromWindows(space.read("settings/control")),
+  });
+  await space.install();
+  const sysctl = "device/etc/sysctl.d/60-harmony-fleet.conf";
+  assertStringIncludes(space.read(`${CONFIG}/allowed-devices`), "/dev/ttyUSB*\n");
+  assertEquals(space.read(sysctl), "net.ipv4.ip_unprivileged_port_start = 80\n");
+  assertEquals(JSON.parse(space.read(`${CONFIG}/support.json`)), { exec: true, ports: [22] });
+
+  space.write({ "settings/grants": "--allow-device 'none' --lowest-port=1024\n--no-exec\n--allow-port none" });
+  await space.install();
+  assertEquals([space.has(`${CONFIG}/allowed-devices`), space.has(sysctl)], [false, false]);
+  assertEquals(JSON.parse(space.read(`${CONFIG}/support.json`)), { exec: false, ports: [] });
+});
+
+test("a grant that cannot be applied fails neither dpkg nor the change of sources", async (space) => {
+  space.write({
+    "settings/grants": "--allow-exec",
+    "settings/debian-13-devices": "till-1",
+    [`${CONFIG}/support.json`]: "{",
+  });
+  assertMatch(await space.install(), /support.json: it is not a JSON object.*\n.*apply_grants failed/);
+  assertStringIncludes(space.read(SOURCES), "trixie");
+});
+
+test("a listed device gets Debian 13's suites in both formats, and keeps its URLs, keys and fleet source", async (space) => {
+  const stanza = (suite: string) =>
+    `URIs: http://mirror.example/bookworm\nSuites: ${suite} ${suite}-updates\nSigned-By: /keys/bookworm-key.gpg\n`;
+  const kept = {
+    [`${SOURCES}.d/harmony-fleet.sources`]: stanza("bookworm"),
+    [`${SOURCES}.d/vendor.list`]: `# keep-suites\n${DEBIAN_12}`,
+  };
+  space.write({
+    ...kept,
+    [`${SOURCES}.d/debian.sources`]: stanza("bookworm"),
+    [`${CONFIG}/agent.json`]: '{ "join": { "fleetId": "f" } }',
+    "device/var/lib/harmony-fleet/agent/membership.json": '{"fleetId":"f","deviceId":"joined-1"}',
+    "settings/debian-13-devices": "till-7\r\ndevice/joined-1\r\n",
+  });
+  await Deno.chmod(`${space.folder}/${SOURCES}`, 0o600);
+  await space.install();
+  assertEquals(space.read(SOURCES), DEBIAN_12.replace("bookworm", "trixie"));
+  assertEquals(await runProgram("stat", ["-c", "%a", `${space.folder}/${SOURCES}`]), "600\n");
+  assertEquals(space.read(`${SOURCES}.d/debian.sources`), stanza("trixie"));
+  for (const [path, text] of Object.entries(kept)) assertEquals(space.read(path), text);
+  assertMatch(space.read("device/var/lib/dpkg/status"), /^Depends: passt .*, nftables, usbutils$/m);
+  assertMatch(space.read(PIN), /^Package: exim4\* /m);
+});
+
+test("a device keeps its sources if it is not listed, or does not run Debian 12", async (space) => {
+  space.write({
+    "settings/debian-13-devices": "till-10\n\n# till-1\n",
+    "settings/control": space.read("settings/control").replace("usbutils", ""),
+  });
+  await space.install();
+  space.write({ "settings/debian-13-devices": "till-1", "device/etc/os-release": "VERSION_CODENAME=bullseye\n" });
+  await space.install();
+  assertEquals([space.read(SOURCES), space.has(PIN)], [DEBIAN_12, false]);
+});
+
+test("a device that has exim4 gets no pin against it", async (space) => {
+  const exim = "Package: exim4-base\nStatus: install ok installed\nVersion: 4\nArchitecture: all\n";
+  space.write({ "settings/debian-13-devices": "till-1", "device/var/lib/dpkg/status": exim });
+  await space.install();
+  assertStringIncludes(space.read(SOURCES), "trixie");
+  assert(!space.has(PIN));
+});
+
+test("the build refuses a mistake in one line, and publishes nothing", async (space) => {
+  const mistakes = [
+    ["grants", "--lowest-port 2000", "settings/grants: --lowest-port: must be a number from 0 to 1024"],
+    ["grants", "--allow-device modem", "settings/grants: --allow-device: must be a class"],
+    ["grants", "--uninstall", "settings/grants: --uninstall is not --allow-device"],
+    ["debian-13-devices", "till-*", `"till-*" must be a device's name`],
+    ["grants.txt", "", "cannot use settings/grants.txt"],
+    ["control", "Depends: one two", "'Depends' field"],
+  ] as const;
+  for (const [name, text, message] of mistakes) {
+    space.write({ [`settings/${name}`]: text });
+    const { code, err } = await space.build();
+    assertStringIncludes(err, message);
+    assertEquals([code, err.trim().split("\n").length, space.has("apt")], [1, 1, false]);
+    await Deno.remove(`${space.folder}/settings/${name}`);
+  }
+});
+
+test("the build does not overwrite a published version", async (space) => {
+  space.write({ "settings/control": "Version: 7" });
+  assertEquals((await space.build()).out, "apt/harmony-fleet-settings_7_all.deb\n");
+  assertStringIncludes((await space.build()).err, "it exists");
+});
