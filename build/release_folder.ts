@@ -246,8 +246,13 @@ async function copySupport(folder: string): Promise<void> {
   await writeInstaller(folder);
 }
 
-async function addManual({ programs }: BuildRequest, folder: string): Promise<void> {
+/** Copies the manual into a release folder, with the examples and scripts that its commands use. */
+export function copyManual(folder: string): void {
   for (const path of MANUAL) cpSync(join(REPOSITORY_ROOT, path), join(folder, path), { recursive: true });
+}
+
+async function addManual({ programs }: BuildRequest, folder: string): Promise<void> {
+  copyManual(folder);
   await Deno.writeTextFile(join(folder, NOTICES_FILE), await thirdPartyNotices(programs.map((name) => PROGRAMS[name])));
 }
 

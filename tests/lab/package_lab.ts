@@ -6,7 +6,9 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { buildDebianPackages } from "../../build/debian_packages.ts";
+import { copyManual } from "../../build/release_folder.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
+import { readPage } from "./guides.ts";
 import { type LabFleet, UPDATER } from "./lab_fleet.ts";
 import { type Fleetctl, GROUP, runEnd, withOperator } from "./lab_operator.ts";
 import { type LabReleaseOptions, makeLabRelease } from "./lab_release.ts";
@@ -14,11 +16,11 @@ import { endingWithUs } from "./run_folder.ts";
 import { assertSound } from "./scenario.ts";
 
 export const TAKEOVER = "fleet-updater-takeover.service";
-const GUIDE = new URL("../../docs/guides/upgrading.md", import.meta.url);
 const WAIT_MS = 180_000;
 
-async function commandsUnder(heading: string): Promise<string> {
-  const section = (await Deno.readTextFile(GUIDE)).split(`## ${heading}\n`)[1] ?? "";
+/** The first block of commands under a heading of the manual. */
+export function commandsUnder(heading: string, page = "docs/guides/upgrading.md"): string {
+  const section = readPage(page).split(`## ${heading}\n`)[1] ?? "";
   const commands = /```sh\n([^`]+)\n```/.exec(section)?.[1];
   assert(commands !== undefined, `no commands under ${heading}`);
   return commands;
@@ -36,7 +38,6 @@ export class PackageLab {
   readonly #lab: LabFleet;
   readonly fleetctl: Fleetctl;
   readonly folder: string;
-  #isSigned = false;
   #runs = 0;
 
   constructor(lab: LabFleet, fleetctl: Fleetctl) {
@@ -51,6 +52,11 @@ export class PackageLab {
     const { program, args } = endingWithUs(["sh", "-euc", `${keys}\n${script}`, "sh", `${this.folder}-keys`]);
     const run = await new Deno.Command(program, { args: [...args], cwd, env: { GNUPGHOME: "/run/key" } }).output();
     assert(run.success, new TextDecoder().decode(run.stderr));
+  }
+
+  /** Runs commands of the manual on the host, with this repository in place of the manual's. */
+  async type(commands: string): Promise<void> {
+    await this.sh(this.#lab.fleet.directory, commands.replaceAll("/srv/harmony-fleet/apt", `'${this.folder}'`));
   }
 
   async publish(version: string, { edit = "", runtime, ...changes }: PackageChanges = {}): Promise<void> {
@@ -70,10 +76,7 @@ export class PackageLab {
 
   /** Writes and signs the index of the packages in the folder. */
   async sign(): Promise<void> {
-    const commands = (await commandsUnder("Publish a signed repository")).split("\n");
-    assertEquals(commands.length, 5);
-    await this.sh(this.folder, commands.slice(this.#isSigned ? -3 : 0).join("\n"));
-    this.#isSigned = true;
+    await this.type(commandsUnder("Publish a signed repository"));
   }
 
   async startRun(): Promise<void> {
@@ -133,6 +136,7 @@ export async function withSubscription(
     const { device, kind: { hostAddress } } = lab;
     const packages = new PackageLab(lab, fleetctl);
     await Deno.mkdir(packages.folder);
+    copyManual(`${lab.fleet.directory}/release`);
     await using server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen: () => {} }, (request) => {
       const name = decodeURIComponent(new URL(request.url).pathname).split("/").at(-1);
       return Deno.readFile(`${packages.folder}/${name}`)
@@ -141,7 +145,7 @@ export async function withSubscription(
     await packages.publish("1.0.1", first);
     await device.write("/root/harmony-fleet.asc", await Deno.readTextFile(`${packages.folder}/harmony-fleet.asc`));
     await device.sh("rm -rf /etc/apt/sources.list /etc/apt/sources.list.d/*");
-    const options = (await commandsUnder("Subscribe a device")).replace("sudo release/install.sh ", "")
+    const options = commandsUnder("Subscribe a device").replace("sudo release/install.sh ", "")
       .replace("https://apt.example", `http://${hostAddress}:${server.addr.port}`)
       .replace("harmony-fleet.asc", "/root/harmony-fleet.asc");
     const { code, stderr } = await lab.installAgain(options);

@@ -17,6 +17,7 @@ import { LabDevice } from "../lab_device.ts";
 import type { LabFleet } from "../lab_fleet.ts";
 import { FIRST_ADDRESS, GATEWAY } from "../lab_network.ts";
 import { appLayer } from "../lab_podman.ts";
+import { commandsUnder } from "../package_lab.ts";
 import { ensurePackageMirror } from "../package_mirror.ts";
 import { copy, shows, type } from "../root_shell.ts";
 import type { Scenario } from "../scenario.ts";
@@ -59,13 +60,12 @@ async function bootMachines(lab: LabFleet, stack: AsyncDisposableStack, builds: 
 
 /** Publishes a repository on the nginx site as the guide to upgrades says. Only apt may trust that site's certificate. */
 async function assertAptRepository(server: Device, device: Device): Promise<void> {
-  const [publish] = /^gpg --batch[^`]+/m.exec(readPage("docs/guides/upgrading.md")) ?? [];
   await type(
     server,
     `apt-get install -y gpg gpg-agent apt-utils
-    mkdir /srv/harmony-fleet/apt; cd /srv/harmony-fleet/apt; cp /mnt/mirror/nginx_*.deb .
-    ${publish}
-    cp harmony-fleet.asc ~`,
+    mkdir /srv/harmony-fleet/apt; cp /mnt/mirror/nginx_*.deb /srv/harmony-fleet/apt; cd
+    ${commandsUnder("Publish a signed repository")}
+    cp /srv/harmony-fleet/apt/harmony-fleet.asc .`,
   );
   await copy("harmony-fleet.asc", server, device);
   await type(device, `~/release/install.sh --apt-repository https://${HOST}/apt/ --apt-key harmony-fleet.asc`);
