@@ -37,6 +37,7 @@ import { REPORTED_FIELDS } from "./reported_fields.ts";
 import { RESUMED_PULLS } from "./resumed_pulls.ts";
 import { STABLE_ADDRESSES } from "./stable_addresses.ts";
 import { STACKS } from "./stacks.ts";
+import { SUPPORT } from "./support.ts";
 import { SYSTEM_UPGRADES } from "./system_upgrades.ts";
 import { TASK_RUNS } from "./task_runs.ts";
 import { UPDATER_PACKAGES } from "./updater_packages.ts";
@@ -80,6 +81,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...STACKS,
   STABLE_ADDRESSES,
   COMPOSE_STACK,
+  SUPPORT,
   ...REBOOTS,
   ...RECOVERY,
   ...PODMAN_UPGRADES,
