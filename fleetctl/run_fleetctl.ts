@@ -24,6 +24,7 @@ import { addExec } from "./commands/devices/exec.ts";
 import { addExplain } from "./commands/program/explain.ts";
 import { addExport, addImport } from "./commands/resources/export_import.ts";
 import { addGet, addKindLists } from "./commands/resources/get.ts";
+import { addImage } from "./commands/rollouts/image.ts";
 import { addLabel } from "./commands/resources/label.ts";
 import { addLogs } from "./commands/devices/logs.ts";
 import { addNats } from "./commands/nats/nats.ts";
@@ -61,7 +62,7 @@ const COMMANDS = {
   "Change resources:": [addApply, addLabel, addRestart, addDelete],
   "Reach into a device:": [addExec, addPortForward],
   "Work with one kind:": [addDevice, addRelease, addDeployment, addSecret, addTask, addSchedule],
-  "Set up and maintain:": [addArtifact, addNats, addToken, addExport, addImport],
+  "Set up and maintain:": [addArtifact, addImage, addNats, addToken, addExport, addImport],
   "Other commands:": [addDemo, addExplain, addCompletion, addVersion],
 };
 

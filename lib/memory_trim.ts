@@ -51,6 +51,11 @@ export function trimMemory(): void {
   v8.gc?.({ type: "major", execution: "sync", flavor: "last-resort" });
 }
 
+/** Frees recently allocated objects and their buffers. It is quick enough to call while data is streaming. */
+export function collectYoungGarbage(): void {
+  v8.gc?.({ type: "minor", execution: "sync" });
+}
+
 /** Trims soon after the start and then at intervals, until the signal aborts. */
 export async function keepMemoryTrimmed(clock: Clock, signal: AbortSignal, trim = trimMemory): Promise<void> {
   await pause(clock, FIRST_TRIM_MS, signal);

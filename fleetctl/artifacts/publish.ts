@@ -12,7 +12,7 @@ import type { FleetctlWorld } from "../runner.ts";
 import { inspectArtifact, type Inspection } from "./inspect_artifact.ts";
 import { fetchOptions, pushArtifact, type PushResult } from "./push_artifact.ts";
 import type { PushPlan } from "./push_plan.ts";
-import { registryCaFile, resolveRegistryAccess } from "./registry_access.ts";
+import { type RegistryAccess, registryCaFile, resolveRegistryAccess } from "./registry_access.ts";
 
 export interface RegistryOptions {
   readonly force?: boolean;
@@ -20,6 +20,21 @@ export interface RegistryOptions {
   readonly registryUser?: string;
   readonly registryPasswordFile?: string;
   readonly registryAuthFile?: string;
+}
+
+/** Resolves the `--registry-*` options for a registry's host, as {@link resolveRegistryAccess} does. */
+export function registryAccessFor(
+  options: RegistryOptions,
+  environment: FleetctlWorld["environment"],
+  host: string,
+): Promise<RegistryAccess> {
+  const flags = defined({
+    caFile: options.registryCaFile,
+    user: options.registryUser,
+    passwordFile: options.registryPasswordFile,
+    authFile: options.registryAuthFile,
+  });
+  return resolveRegistryAccess(flags, environment, host);
 }
 
 /**
@@ -33,13 +48,7 @@ export async function pushAgents(
   options: RegistryOptions,
   { environment, signal, terminal }: FleetctlWorld,
 ): Promise<PushResult> {
-  const flags = defined({
-    caFile: options.registryCaFile,
-    user: options.registryUser,
-    passwordFile: options.registryPasswordFile,
-    authFile: options.registryAuthFile,
-  });
-  const access = await resolveRegistryAccess(flags, environment, reference.host);
+  const access = await registryAccessFor(options, environment, reference.host);
   const force = options.force ?? false;
   const push = (report: ProgressReporter) => pushArtifact(reference, plan, { access, force, report, signal });
   const result = await withProgress(terminal, `pushing to ${ociReferenceText(reference)}`, push);

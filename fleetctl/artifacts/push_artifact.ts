@@ -135,7 +135,8 @@ const ACCEPTED: readonly number[] = [200, 201, 202, 204];
 const TOO_LARGE = 413;
 const OCTETS = { "content-type": "application/octet-stream" };
 
-class Uploader {
+/** Uploads blobs and manifests to one repository. */
+export class Uploader {
   readonly #run: FetchRun;
   readonly #session: RegistrySession;
 

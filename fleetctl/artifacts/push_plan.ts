@@ -76,12 +76,12 @@ export interface PushPlan {
   readonly top: PushDocument;
 }
 
-function documentOf(mediaType: string, value: unknown): PushDocument {
+export function documentOf(mediaType: string, value: unknown): PushDocument {
   const bytes = new TextEncoder().encode(JSON.stringify(value));
   return { mediaType, digest: `sha256:${sha256Hex(bytes)}`, bytes };
 }
 
-function descriptorOf({ mediaType, digest, bytes }: PushDocument): OciDescriptor {
+export function descriptorOf({ mediaType, digest, bytes }: PushDocument): OciDescriptor {
   return { mediaType, digest, size: bytes.byteLength };
 }
 

@@ -234,6 +234,18 @@ export class RegistrySession {
   }
 
   /**
+   * Whether a tag names an OCI manifest. Registries do not count this request as a pull.
+   *
+   * @throws {FleetError} `E_FETCH_*`
+   */
+  async hasManifest(tag: string): Promise<boolean> {
+    const request = { method: "HEAD", url: this.url(`manifests/${tag}`), headers: { accept: OCI_MANIFEST_TYPE } };
+    const { headers, status } = await this.request(request, 0);
+    if (status !== 200 && status !== 404) throw this.#statusError(status, headers);
+    return status === 200;
+  }
+
+  /**
    * Requests a blob, following redirects to the registry's storage. The caller checks the status.
    *
    * @throws {FleetError} `E_FETCH_*`; `E_FETCH_REDIRECT` for a redirect that is not allowed

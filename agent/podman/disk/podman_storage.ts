@@ -82,9 +82,14 @@ export async function imagesSharingDamage(
   return [];
 }
 
+/** The folder with a layer's unpacked files. */
+export function layerFolder({ driver, root }: StorageLocation, layer: string): string {
+  return driver === "overlay" ? `${root}/overlay/${layer}/diff` : `${root}/vfs/dir/${layer}`;
+}
+
 async function isDamaged({ driver, root }: StorageLocation, layer: string, signal: AbortSignal): Promise<boolean> {
   if (hasEmptyLink(root, layer)) return true;
-  const folder = driver === "overlay" ? `${root}/overlay/${layer}/diff` : `${root}/vfs/dir/${layer}`;
+  const folder = layerFolder({ driver, root }, layer);
   return await isTruncated(folder, `${root}/${driver}-layers/${layer}.tar-split.gz`, signal);
 }
 
@@ -137,10 +142,17 @@ export async function strayStacks({ driver, root }: StorageLocation): Promise<St
   });
 }
 
+export async function storedLayers({ driver, root }: StorageLocation): Promise<StoredLayer[]> {
+  return [...(await entries(`${root}/${driver}-layers/layers.json`)).values()].map(storedLayer);
+}
+
 /** The size of all layers of images. A container's own layer has no recorded size. */
-export async function layersBytes({ driver, root }: StorageLocation): Promise<number> {
-  const layers = await entries(`${root}/${driver}-layers/layers.json`);
-  return [...layers.values()].reduce((sum, layer) => sum + Math.max(0, storedLayer(layer).sizeBytes), 0);
+export async function layersBytes(storage: StorageLocation): Promise<number> {
+  return (await storedLayers(storage)).reduce((sum, { sizeBytes }) => sum + Math.max(0, sizeBytes), 0);
+}
+
+export async function namesOfImage({ driver, root }: StorageLocation, imageId: string): Promise<readonly string[]> {
+  return (await entries(`${root}/${driver}-images/images.json`)).get(imageId)?.names ?? [];
 }
 
 /**

@@ -15,14 +15,15 @@
 import { Buffer } from "node:buffer";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { OCI_MANIFEST_TYPE, type OciDescriptor } from "../../../contracts/releases/oci_artifact.ts";
-import type { ImageManifest } from "../../../lib/oci/image_manifest.ts";
+import { type Rebuild, rebuildLayer } from "../../../lib/oci/delta/apply.ts";
+import { type ImageManifest, uncompressedLayer } from "../../../lib/oci/image_manifest.ts";
 import type { StoredLayer } from "../disk/podman_storage.ts";
 
 export interface Carrier {
   /** The ID that Podman will give this temporary image. */
   readonly id: string;
   readonly manifest: ImageManifest;
-  readonly config: string;
+  readonly config: string | Uint8Array<ArrayBuffer>;
 }
 
 /**
@@ -55,12 +56,12 @@ export function carrierOf(
  * their uncompressed digests, so pulling this image downloads no layer.
  */
 export function carrierOfStored(stored: readonly StoredLayer[]): Carrier {
-  const mediaType = "application/vnd.oci.image.layer.v1.tar";
-  const layers = stored.map(({ diffId, sizeBytes }) => ({ mediaType, digest: diffId, size: sizeBytes }));
+  const mediaType = OCI_MANIFEST_TYPE;
+  const layers = stored.map(({ diffId, sizeBytes }) => uncompressedLayer({ mediaType }, diffId, sizeBytes));
   const config = { mediaType: "application/vnd.oci.image.config.v1+json", digest: "", size: 0 };
   const diffIds = stored.map(({ diffId }) => diffId);
   const architecture = Deno.build.arch === "aarch64" ? "arm64" : "amd64";
-  return carrierOf("an unwanted image", { mediaType: OCI_MANIFEST_TYPE, config, layers }, diffIds, architecture);
+  return carrierOf("an unwanted image", { mediaType, config, layers }, diffIds, architecture);
 }
 
 /** Whether Podman has given an image this name because it pulled the image from a {@link CarrierRegistry}. */
@@ -68,15 +69,18 @@ export function isCarrierName(name: string): boolean {
   return /^127\.0\.0\.1:\d+\/fleet-agent\/[\w-]+:carrier$/.test(name);
 }
 
+/** The path of a downloaded layer, or the way to rebuild the layer from a downloaded delta. */
+export type LayerSource = string | Rebuild;
+
 /** The files of the layers that have been downloaded. */
 export interface LayerFiles {
-  /** The path of each file, keyed by the layer's digest. */
-  readonly paths: ReadonlyMap<string, string>;
+  /** The source of each layer, keyed by the layer's digest. */
+  readonly sources: ReadonlyMap<string, LayerSource>;
   /** Whether to delete each file as Podman reads it, because the disk has no room for both copies. */
   readonly areGivenAway: boolean;
 }
 
-export const NO_FILES: LayerFiles = { paths: new Map(), areGivenAway: false };
+export const NO_FILES: LayerFiles = { sources: new Map(), areGivenAway: false };
 
 /** A registry on the loopback interface that lasts for one pull. It serves Podman one temporary image (a carrier). */
 export class CarrierRegistry implements AsyncDisposable {
@@ -99,12 +103,9 @@ export class CarrierRegistry implements AsyncDisposable {
     return `127.0.0.1:${this.#server.addr.port}/${this.#repository}:carrier`;
   }
 
-  /**
-   * The layers that Podman has asked for and that are not downloaded yet. Podman asks only for layers that it lacks.
-   */
-  get lacking(): OciDescriptor[] {
-    const layers = new Map(this.#carrier.manifest.layers.map((layer) => [layer.digest, layer]));
-    return [...layers.values()].filter(({ digest }) => this.#refused.has(digest));
+  /** The positions of the layers that Podman has asked for in vain. Podman asks only for layers that it lacks. */
+  get lacking(): number[] {
+    return this.#carrier.manifest.layers.flatMap(({ digest }, index) => this.#refused.has(digest) ? [index] : []);
   }
 
   async #answer(path: string): Promise<Response> {
@@ -116,22 +117,23 @@ export class CarrierRegistry implements AsyncDisposable {
     }
     if (path === `${base}/blobs/${manifest.config.digest}`) return new Response(config);
     const layer = manifest.layers.find(({ digest }) => path === `${base}/blobs/${digest}`);
-    const file = layer && await this.#open(layer);
-    if (file !== undefined) return new Response(file.readable, { headers: { "content-length": `${layer?.size}` } });
+    const body = layer && await this.#open(layer);
+    if (body !== undefined) return new Response(body, { headers: { "content-length": `${layer?.size}` } });
     if (layer !== undefined) this.#refused.add(layer.digest);
     // `NAME_UNKNOWN` makes Podman give up at once. After most other error codes it would pause and retry.
     return Response.json({ errors: [{ code: "NAME_UNKNOWN", message: "not downloaded yet" }] }, { status: 404 });
   }
 
-  async #open({ digest }: OciDescriptor): Promise<Deno.FsFile | undefined> {
-    const path = this.#files.paths.get(digest);
-    if (path === undefined) return undefined;
-    const file = await Deno.open(path).catch(() => undefined);
+  async #open({ digest }: OciDescriptor): Promise<ReadableStream<Uint8Array> | undefined> {
+    const source = this.#files.sources.get(digest);
+    if (source === undefined) return undefined;
+    if (typeof source !== "string") return ReadableStream.from(rebuildLayer(source, this.#closing.signal));
+    const file = await Deno.open(source).catch(() => undefined);
     // An image can contain the same layer several times, and Podman may request the file for each occurrence.
     const isShared = this.#carrier.manifest.layers.filter((layer) => layer.digest === digest).length > 1;
     // Deleting the open file is safe. Linux frees its space only when it is closed, after the last byte has been sent.
-    if (this.#files.areGivenAway && !isShared) await Deno.remove(path).catch(() => {});
-    return file;
+    if (this.#files.areGivenAway && !isShared) await Deno.remove(source).catch(() => {});
+    return file?.readable;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -12,19 +12,17 @@ import { isFleetError } from "../../../contracts/core/errors.ts";
 import type { OciDescriptor } from "../../../contracts/releases/oci_artifact.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { isRetryable } from "../../../lib/http/fetch_error.ts";
-import { imageConfig, type ImageManifest } from "../../../lib/oci/image_manifest.ts";
-import { type Carrier, carrierOf, CarrierRegistry, type LayerFiles, NO_FILES } from "./carrier_image.ts";
+import { IMAGE_CONFIG_MAX_BYTES, imageConfig, type ImageManifest } from "../../../lib/oci/image_manifest.ts";
+import { splitReference } from "../../../lib/oci/image_name.ts";
+import { type Carrier, carrierOf, CarrierRegistry, isCarrierName, type LayerFiles, NO_FILES } from "./carrier_image.ts";
 import type { PullRecord } from "./download_folder.ts";
 import { DiskFullError } from "../engine_error.ts";
-import { downloadBlob, type DownloadContext, type FoundImage, ImageSearch } from "./image_download.ts";
+import { downloadBlob, type FoundImage, ImageSearch } from "./image_download.ts";
 import { type PodmanPull, pullImage } from "./podman_pull.ts";
-import type { PullOptions } from "../port.ts";
+import { LayerSupply, LeftToPodman, type SupplyContext } from "./layer_supply.ts";
 import type { LeftoverStorage, PullLeftovers } from "./pull_leftovers.ts";
 import { isManifestStale } from "./pull_patience.ts";
-import { hasRoomForDownload, measureSpace, shortfallBytes } from "./pull_space.ts";
-
-/** Maximum size of an image's configuration, in bytes. Podman has the same limit. */
-const IMAGE_CONFIG_MAX_BYTES = 4 * 1_024 * 1_024;
+import { namesOfImage } from "../disk/podman_storage.ts";
 
 /** The access to Podman's image storage that a pull needs. */
 export interface LayerStorage extends LeftoverStorage {
@@ -35,16 +33,11 @@ export interface LayerStorage extends LeftoverStorage {
   sync(image: string, signal: AbortSignal): Promise<void>;
 }
 
-export interface Pull extends DownloadContext, PullOptions {
-  /** The folder in which Podman stores images. */
-  readonly graphRoot: string;
+export interface Pull extends SupplyContext {
   /** The time since the pull last made progress, in ms: it received layer data, or looked up the image's tag. */
   idleMs(): number;
   onTagRead(): void;
 }
-
-/** Thrown when the agent leaves the download of an image to Podman. The message gives the reason. */
-export class LeftToPodman extends Error {}
 
 export class CarrierPull {
   /** Whether a registry or mirror has confirmed that it has the image. */
@@ -59,7 +52,12 @@ export class CarrierPull {
     this.#leftovers = leftovers;
   }
 
-  async run(): Promise<void> {
+  /**
+   * Gets the image's layers into Podman's storage.
+   *
+   * @returns the image's ID if the image is complete, or undefined if Podman's own pull has to follow
+   */
+  async run(): Promise<string | undefined> {
     const { architecture, folder, image, isWanted = () => true, onPulled, signal } = this.#pull;
     const discard = (matches: (record: PullRecord) => boolean) => this.#leftovers.discard(matches, onPulled);
     const { found, stored } = await this.#find();
@@ -69,38 +67,37 @@ export class CarrierPull {
     //
     // This happens when Podman's own pull of the real image failed afterwards, for example on a rate limit or a
     // signature check.
-    if (stored.isUnpacked && await this.#storage.isIntact(stored.id, signal)) return;
-    const diffIds = await this.#diffIdsOf(found);
+    if (stored.isUnpacked && await this.#storage.isIntact(stored.id, signal)) return undefined;
+    const config = await this.#configOf(found);
+    const diffIds = decodeBytes(imageConfig, config, IMAGE_CONFIG_MAX_BYTES).rootfs.diff_ids;
     const carrier = carrierOf(image, found.manifest, diffIds, architecture);
     const earlier = (await folder.records()).find(({ id }) => id === carrier.id);
     const { discardedAtMs, isUnpacked: wasUnpacked = false, openRequests = 0 } = earlier ?? {};
     const isUnpacked = wasUnpacked && discardedAtMs === undefined && await this.#storage.isIntact(carrier.id, signal);
-    const record = { ...stored, id: carrier.id, isUnpacked, layers: diffIds, openRequests };
+    // Whenever the agent reads the tag again, it also asks for deltas again, unless it has some to continue with.
+    const deltas = earlier?.deltas?.length ? earlier.deltas : stored.deltas;
+    const record = { ...stored, id: carrier.id, isUnpacked, layers: diffIds, openRequests, ...defined({ deltas }) };
     // Save this pull's record before discarding obsolete pulls. Two pulls can share a downloaded file, and the file is
     // kept if a saved record still lists it.
     await folder.save(record);
     if (stored.id !== record.id) await folder.remove(stored.id);
-    if (isUnpacked) return;
+    if (isUnpacked) return undefined;
     const isSuperseded = (other: PullRecord) =>
       other.id !== record.id && (other.image === image || !isWanted(other.image));
     // Discard obsolete pulls, but for now keep those whose layers Podman has unpacked: this pull may reuse the layers.
     await discard((other) => isSuperseded(other) && !other.isUnpacked);
-    try {
-      await this.#fill(found, carrier, record, false);
-    } catch (error) {
-      // Retry if the disk filled up while Podman unpacked the layers. They might still fit without the agent's copy, so
-      // the retry frees some space and deletes each downloaded file as Podman reads it.
-      //
-      // Do not retry if `missingBytes` is above 0. The check before the download has then already found too little
-      // space.
-      if (!(error instanceof DiskFullError) || error.missingBytes > 0) throw error;
+    const supply = new LayerSupply(this.#pull, found, record, diffIds);
+    const layers = await this.#fillWithRoom(carrier, supply, async () => {
       await discard((other) => other.image !== image && isSuperseded(other));
       await this.#pull.makeRoom?.();
-      await this.#fill(found, carrier, record, true);
-    }
+    });
     await this.#storage.sync(image, signal);
-    await folder.save({ ...record, isUnpacked: true });
+    const isAsPublished = layers.every(({ digest }, index) => digest === found.manifest.layers[index]?.digest);
+    if (isAsPublished) await folder.save({ ...supply.record, isUnpacked: true });
     await discard(isSuperseded);
+    const id = isAsPublished ? undefined : await this.#assemble({ ...found.manifest, layers }, config);
+    supply.logSavings();
+    return id;
   }
 
   /**
@@ -140,35 +137,61 @@ export class CarrierPull {
     return record;
   }
 
-  async #diffIdsOf(found: FoundImage): Promise<string[]> {
+  async #configOf(found: FoundImage): Promise<Uint8Array<ArrayBuffer>> {
     const { config } = found.manifest;
     if (config.size > IMAGE_CONFIG_MAX_BYTES) throw new LeftToPodman("its configuration is too large");
     const path = await downloadBlob(this.#pull, found, config);
-    const bytes = await osFileSystem.readFile(path, IMAGE_CONFIG_MAX_BYTES);
-    const { rootfs } = decodeBytes(imageConfig, bytes ?? new Uint8Array(), IMAGE_CONFIG_MAX_BYTES);
-    return rootfs.diff_ids;
+    return new Uint8Array(await osFileSystem.readFile(path, IMAGE_CONFIG_MAX_BYTES) ?? []);
+  }
+
+  /** Loads the layers into Podman. If the disk is full, tries again in ways that need less space. */
+  async #fillWithRoom(
+    carrier: Carrier,
+    supply: LayerSupply,
+    makeRoom: () => Promise<void>,
+  ): Promise<readonly OciDescriptor[]> {
+    for (let hasMadeRoom = false;; hasMadeRoom = true) {
+      try {
+        // The layers might fit without the agent's copy, so a retry deletes each downloaded file as Podman reads it.
+        return await this.#fill(carrier, supply, hasMadeRoom);
+      } catch (error) {
+        if (!(error instanceof DiskFullError)) throw error;
+        // If `missingBytes` is above 0, the check before the download has found too little space even for that retry.
+        if (!supply.usesDeltas && (hasMadeRoom || error.missingBytes > 0)) throw error;
+        // Podman's temporary copy of a rebuilt layer is uncompressed, so the published layer needs less space.
+        if (hasMadeRoom) supply.forgoDeltas("the disk has too little space to rebuild the layers");
+        else await makeRoom();
+      }
+    }
   }
 
   /**
    * Loads the layers into Podman, which pulls them from the agent as a temporary image (`carrier`):
    *
    * 1. The agent serves the image without layers, and notes which layers Podman asks for.
-   * 2. The agent downloads those layers.
+   * 2. The agent downloads those layers, or their deltas.
    * 3. Podman pulls again, and gets them.
+   *
+   * @returns the layers, as Podman knows them now
    */
-  async #fill(found: FoundImage, carrier: Carrier, record: PullRecord, areGivenAway: boolean): Promise<void> {
+  async #fill(carrier: Carrier, supply: LayerSupply, areGivenAway: boolean): Promise<readonly OciDescriptor[]> {
     const { image, signal } = this.#pull;
     let files = NO_FILES;
     const needed = new Map<string, OciDescriptor>();
     for (let mayRepair = true;;) {
-      const lacking = await this.#leftovers.whileOffering(
-        record,
-        (watcher) => this.#offer({ ...watcher, image, signal }, carrier, files),
+      const layers = await supply.descriptors();
+      const offered = { ...carrier, manifest: { ...carrier.manifest, layers } };
+      const positions = await this.#leftovers.whileOffering(
+        supply.record,
+        (watcher) => this.#offer({ ...watcher, image, signal }, offered, files),
       );
+      const lacking = carrier.manifest.layers.filter((_, index) => positions.includes(index));
       if (lacking.length === 0) {
+        // Each pull adds a random name to the carrier, and Podman refuses to remove an image that has several names.
+        await this.#changeName(carrier.id, "untag");
         // Podman has all layers, but a power cut during an earlier try may have truncated their files. If so, remove
         // the temporary carrier image, which removes its layers too, and start over once.
-        if (!mayRepair || await this.#storage.isIntact(carrier.id, signal)) return;
+        if (!mayRepair || await this.#storage.isIntact(carrier.id, signal)) return layers;
         mayRepair = false;
         await this.#storage.removeImage(carrier.id);
         continue;
@@ -179,17 +202,16 @@ export class CarrierPull {
       // image was removed, such as a damaged temporary image (a carrier).
       if (lacking.every(({ digest }) => needed.has(digest))) throw new LeftToPodman("a downloaded layer has gone");
       for (const layer of lacking) needed.set(layer.digest, layer);
-      files = { paths: await this.#download(found, [...needed.values()]), areGivenAway };
+      files = { sources: await supply.obtain([...needed.values()]), areGivenAway };
     }
   }
 
   /**
    * Has Podman pull the temporary carrier image from a registry that the agent runs on the loopback interface.
    *
-   * @returns the layers that Podman asked for but that are not in `files`. Empty if the pull succeeded
+   * @returns the positions of the layers that Podman asked for and `files` lacks. Empty if the pull succeeded
    */
-  async #offer(pull: PodmanPull, carrier: Carrier, files: LayerFiles): Promise<OciDescriptor[]> {
-    const { image, signal } = pull;
+  async #offer(pull: PodmanPull, carrier: Carrier, files: LayerFiles): Promise<number[]> {
     const { api, unpackTimeoutMs } = this.#storage;
     await using registry = new CarrierRegistry(carrier, files);
     try {
@@ -199,46 +221,37 @@ export class CarrierPull {
       if (registry.lacking.length > 0) return registry.lacking;
       throw new LeftToPodman(`Podman takes no layers from the agent: ${error.message}`);
     }
-    // Untag the temporary image: each pull adds a random name to it, and Podman refuses to remove an image that has
-    // several names.
-    const what = `pull ${image}`;
-    await api.expect({ what, method: "POST", path: `/libpod/images/${carrier.id}/untag` }, [201], signal);
     return [];
   }
 
   /**
-   * Downloads the layers, after checking that the disk has room for them.
+   * Creates the real image from its configuration and the layers in Podman's storage. This replaces Podman's own pull,
+   * which would download the rebuilt layers after all.
    *
-   * @returns the layers' files, by digest
+   * @returns the image's ID
    */
-  async #download(found: FoundImage, layers: readonly OciDescriptor[]): Promise<Map<string, string>> {
-    const pull = this.#pull;
-    const totalBytes = sum(layers.map(({ size }) => size));
-    let receivedBytes = sum(await Promise.all(layers.map((layer) => pull.folder.downloadedBytes(layer))));
-    await this.#requireSpace(totalBytes, receivedBytes);
-    const onKept = (sizeBytes: number) => {
-      receivedBytes += sizeBytes;
-      pull.onProgress?.({ receivedBytes, totalBytes });
-    };
-    const paths = new Map<string, string>();
-    for (const layer of layers) paths.set(layer.digest, await downloadBlob(pull, found, layer, onKept));
-    return paths;
+  async #assemble(manifest: ImageManifest, config: Uint8Array<ArrayBuffer>): Promise<string> {
+    const { image, onPulled, signal, storage } = this.#pull;
+    const id = manifest.config.digest.slice("sha256:".length);
+    if (!await this.#storage.isIntact(id, signal)) {
+      // Report the image before it exists, so that it is pruned even if the pull ends before the image has its name.
+      await onPulled?.(id, image);
+      const lacking = await this.#offer({ image, signal }, { id, manifest, config }, NO_FILES);
+      if (lacking.length > 0) throw new LeftToPodman("a rebuilt layer has gone");
+    }
+    for (const name of (await namesOfImage(storage, id)).filter(isCarrierName)) {
+      await this.#changeName(id, "untag", name);
+    }
+    await this.#changeName(id, "tag", image);
+    return id;
   }
 
-  async #requireSpace(totalBytes: number, downloadedBytes: number): Promise<void> {
-    const { folder, graphRoot, image } = this.#pull;
-    const space = await measureSpace(this.#storage.machineRoot + graphRoot, folder.path);
-    const missingBytes = shortfallBytes(space, totalBytes, downloadedBytes);
-    if (missingBytes > 0) {
-      const problem = `no space left on device: it needs at least ${Math.ceil(missingBytes / 2 ** 20)} MiB more`;
-      throw new DiskFullError(`Cannot pull ${image}: ${problem}`, missingBytes);
-    }
-    if (!hasRoomForDownload(space, totalBytes - downloadedBytes)) {
-      throw new LeftToPodman(`${folder.path} has too little space`);
-    }
+  /** Adds or removes a name of an image. Without a name, `untag` removes all names. */
+  async #changeName(id: string, change: "tag" | "untag", name?: string): Promise<void> {
+    const { image, signal } = this.#pull;
+    const { registry, repository, target } = splitReference(name ?? "");
+    const query = name === undefined ? {} : { repo: `${registry}/${repository}`, tag: target };
+    const request = { what: `pull ${image}`, method: "POST", path: `/libpod/images/${id}/${change}`, query } as const;
+    await this.#storage.api.expect(request, [201], signal);
   }
-}
-
-function sum(values: readonly number[]): number {
-  return values.reduce((total, value) => total + value, 0);
 }

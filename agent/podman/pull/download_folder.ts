@@ -28,6 +28,7 @@ import { fileSystemError } from "../../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { Sha256Stream } from "../../../lib/durable/sha256_stream.ts";
+import { storedDelta } from "../../../lib/oci/delta/manifest.ts";
 import { storedManifest } from "../../../lib/oci/image_manifest.ts";
 import { anyString } from "../api/podman_answers.ts";
 
@@ -48,6 +49,8 @@ const pullRecord = object({
   isUnpacked: flag,
   /** The manifest that the image's tag pointed to. It is cached because registries count each read as a pull. */
   manifest: optional(storedManifest),
+  /** The published deltas that this device can use. Absent until the agent has asked the registry for them. */
+  deltas: optional(list(storedDelta, OCI_LAYERS_MAX)),
   /** The deployment's generation when `manifest` was cached. A new generation makes the pull read the tag again. */
   generation: optional(integer(0)),
   /** Additional digests, or prefixes of digests, by which Podman may know the image's layers and configuration. */
@@ -67,6 +70,10 @@ const pullRecord = object({
  * temporary image (a "carrier"). In that case, `id` is the ID of the temporary image.
  */
 export type PullRecord = Decoded<typeof pullRecord> & { readonly id: string };
+
+function deltaBlobsOf({ deltas = [] }: PullRecord): OciDescriptor[] {
+  return deltas.map(({ blob }) => blob);
+}
 
 function hexOf(digest: string): string {
   return digest.slice("sha256:".length);
@@ -124,10 +131,11 @@ export class DownloadFolder {
     for (const { manifest, ...record } of await this.recordsOf(image)) if (manifest) await this.save(record);
   }
 
-  /** The layers of an image's stored manifest that are at least partly downloaded. */
+  /** The layers of an image's stored manifest, and their deltas, that are at least partly downloaded. */
   async startedLayers(image: string): Promise<OciDescriptor[]> {
     const started: OciDescriptor[] = [];
-    for (const layer of (await this.recordsOf(image)).flatMap(({ manifest }) => manifest?.layers ?? [])) {
+    const records = await this.recordsOf(image);
+    for (const layer of records.flatMap((record) => [...record.manifest?.layers ?? [], ...deltaBlobsOf(record)])) {
       if (await this.downloadedBytes(layer) > 0) started.push(layer);
     }
     return started;
@@ -156,7 +164,8 @@ export class DownloadFolder {
    * @param wanted The pulls whose downloads are kept, unless Podman has already unpacked them
    */
   async keepOnly(records: readonly PullRecord[], wanted: readonly PullRecord[]): Promise<void> {
-    const digests = wanted.flatMap(({ digests, isUnpacked }) => isUnpacked ? [] : digests);
+    const digests = wanted.filter(({ isUnpacked }) => !isUnpacked)
+      .flatMap((record) => [...record.digests, ...deltaBlobsOf(record).map(({ digest }) => digest)]);
     const kept = new Set([...records.map(({ id }) => id), ...digests.map(hexOf)]);
     for (const name of await this.#names()) {
       const [stem = ""] = name.split(".");

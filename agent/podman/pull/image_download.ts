@@ -21,7 +21,10 @@ import {
   type FetchBounds,
   type FetchRun,
   openFetchRun,
+  pauseBeforeRetry,
 } from "../../../lib/http/fetch_run.ts";
+import { type LayerDelta, readDeltas } from "../../../lib/oci/delta/manifest.ts";
+import { apiHostOf } from "../../../lib/oci/image_name.ts";
 import { type ImageManifest, readImageManifest } from "../../../lib/oci/image_manifest.ts";
 import type { RegistryLogin } from "../../../lib/oci/registry_auth.ts";
 import { type KeptAuthorization, RegistrySession } from "../../../lib/oci/registry_session.ts";
@@ -80,14 +83,18 @@ function subjectOf(image: string, source: ImageSource): FetchSubject {
   return { action: "pull", shownUrl: isOwnRegistry(image, source) ? image : `${image} from ${source.registry}` };
 }
 
-function openRun({ bounds = {}, clock, image, signal }: DownloadContext, { access }: Route): FetchRun & Disposable {
-  const options = { bounds, clock, tls: access.tls, limitMs: Infinity, userAgent: "harmony-fleet-agent" };
+function openRun(
+  { bounds = {}, clock, image, signal }: DownloadContext,
+  { access }: Route,
+  limitMs = Infinity,
+): FetchRun & Disposable {
+  const options = { bounds, clock, tls: access.tls, limitMs, userAgent: "harmony-fleet-agent" };
   return openFetchRun(subjectOf(image, access), options, signal);
 }
 
 function openSession({ authorizations }: DownloadContext, run: FetchRun, route: Route): RegistrySession {
   const { access: { isInsecure, login, registry, repository }, isPlainHttp } = route;
-  const host = registry === "docker.io" ? "registry-1.docker.io" : registry;
+  const host = apiHostOf(registry);
   // Cache tokens for HTTP and HTTPS separately, because a token that came over TLS must not be sent in the clear.
   const key = JSON.stringify([isPlainHttp, host, repository, login]);
   const authorization = authorizations.get(key) ?? {};
@@ -206,6 +213,31 @@ export class ImageSearch {
       return { ...route, manifest };
     } catch (error) {
       throw noteLimit(context, route, error);
+    }
+  }
+}
+
+/**
+ * Lists the deltas that are published beside an image. Retries during a short outage.
+ *
+ * @throws {FleetError} `E_FETCH_*`, `E_DECODE` or a {@link RegistryLimitError}
+ */
+export async function findDeltas(context: DownloadContext, found: FoundImage): Promise<LayerDelta[]> {
+  using run = openRun(context, found, BLOB_IDLE_MAX_MS);
+  const session = openSession(context, run, found);
+  const isServing = () => session.requireBlob(found.manifest.config.digest).then(() => true, () => false);
+  let wasServing = false;
+  for (let tries = 1;; tries++) {
+    try {
+      return await readDeltas(session, found.manifest);
+    } catch (cause) {
+      const error = noteLimit(context, found, cause);
+      if (!isInterruption(error)) throw error;
+      // A mirror that has lost its upstream can fail for unknown tags and still serve the image. That is no outage.
+      const servesImage = isAnswer(error) && await isServing();
+      if (servesImage && wasServing) return [];
+      wasServing = servesImage;
+      await pauseBeforeRetry(run, error, tries);
     }
   }
 }

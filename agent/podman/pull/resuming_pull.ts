@@ -1,7 +1,7 @@
 /**
  * Downloads the layers of an image into Podman's storage, and resumes after a broken link, which Podman's own pull
  * cannot do. Podman's pull runs afterwards, and still decides what the image is and whether it may run
- * (docs/design/downloads.md#image-pulls).
+ * (docs/design/downloads.md#image-pulls). Only an image with layers from deltas is completed without that pull.
  *
  * The download runs in the agent's own process. A child process would release its memory when it ends, but the agent
  * would need the permission to start Deno, which amounts to all permissions. A worker thread leaves more memory
@@ -26,7 +26,9 @@ import type { Clock } from "../../../lib/deadline.ts";
 import type { FetchBounds } from "../../../lib/http/fetch_run.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { KeptAuthorization } from "../../../lib/oci/registry_session.ts";
-import { CarrierPull, type LayerStorage, LeftToPodman, type Pull } from "./carrier_pull.ts";
+import { CarrierPull, type LayerStorage, type Pull } from "./carrier_pull.ts";
+import { whyNoDeltas } from "./delta_choice.ts";
+import { LeftToPodman } from "./layer_supply.ts";
 import { DownloadFolder, type PullRecord } from "./download_folder.ts";
 import {
   DiskFullError,
@@ -41,7 +43,7 @@ import { ImageSearch, isInterruption, type SourceAccess } from "./image_download
 import { imageSources, isOwnRegistry, registryRule } from "../registry/image_sources.ts";
 import { pullSettings } from "../api/podman_answers.ts";
 import { confirmPull, downloadWithPodman, type PodmanPull } from "./podman_pull.ts";
-import { isRejectedByPolicy, type PodmanUserFiles, registryTls, userLogin } from "../registry/podman_user_files.ts";
+import { type PodmanUserFiles, readPolicyVerdict, registryTls, userLogin } from "../registry/podman_user_files.ts";
 import type { OnPulled, PullOptions } from "../port.ts";
 import { PullLeftovers } from "./pull_leftovers.ts";
 import { afterInterruption } from "./pull_patience.ts";
@@ -151,7 +153,8 @@ export class ResumingPull {
     try {
       try {
         pull = await this.#prepare(request);
-        await this.#fetchLayers(pull);
+        const id = await this.#fetchLayers(pull);
+        if (id !== undefined) return id;
       } catch (error) {
         request.signal.throwIfAborted();
         // Rethrow an `E_ENGINE_*` error, such as a full disk or a rate limit. Any other fault may be the agent's own,
@@ -206,15 +209,16 @@ export class ResumingPull {
     return id;
   }
 
-  async #fetchLayers(pull: Pull): Promise<void> {
+  /** Repeats {@link CarrierPull.run} for as long as that is promising, and returns its result. */
+  async #fetchLayers(pull: Pull): Promise<string | undefined> {
     const { clock, folder, image } = pull;
     const retryState = this.#retryStateOf(image);
     for (let tries = 1;; tries++) {
       const attempt = new CarrierPull(pull, this.#storage, this.leftovers);
       try {
-        await attempt.run();
+        const id = await attempt.run();
         retryState.outage = undefined;
-        return;
+        return id;
       } catch (error) {
         pull.signal.throwIfAborted();
         if (!isInterruption(error)) {
@@ -269,14 +273,18 @@ export class ResumingPull {
   }
 
   async #prepare(request: Request): Promise<Pull> {
-    const { bounds, clock } = this.#settings;
+    const { bounds, clock, log, userFiles } = this.#settings;
     const podman = await this.#podmanSettings(request.signal);
+    const policy = await readPolicyVerdict(userFiles, engineReference(request.image));
+    if (policy === "reject") throw new LeftToPodman("policy.json rejects it");
     const retryState = this.#retryStateOf(request.image);
     return {
       ...request,
       sources: await this.#sourcesOf(request, podman),
       architecture: podman.host.arch,
-      graphRoot: podman.store.graphRoot,
+      storage: { root: this.#storage.machineRoot + podman.store.graphRoot, driver: podman.store.graphDriverName },
+      whyNoDeltas: whyNoDeltas(request.image, policy),
+      log,
       authorizations: retryState.authorizations,
       limits: this.#limits,
       folder: this.#folder,
@@ -308,7 +316,6 @@ export class ResumingPull {
       .flatMap(([name, rule]) => name === "search" ? [] : [registryRule(rule, name)]);
     const sources = imageSources(engineReference(image), rules);
     if (sources.length === 0) throw new LeftToPodman("registries.conf blocks the registry");
-    if (await isRejectedByPolicy(userFiles, engineReference(image))) throw new LeftToPodman("policy.json rejects it");
     return await Promise.all(sources.map(async (source) => {
       const given = isOwnRegistry(image, source) ? login : undefined;
       return {

@@ -7,6 +7,7 @@
  */
 import { type Decoded, flag, list, map, nullable, object, optional } from "../../../contracts/core/codec.ts";
 import { registryOf } from "../../../contracts/containers/secrets.ts";
+import { type ImageName, normalizeReference, splitReference } from "../../../lib/oci/image_name.ts";
 import { anyString } from "../api/podman_answers.ts";
 
 const endpoint = { Location: anyString, Insecure: flag };
@@ -20,22 +21,9 @@ export const registryRule = object({
 });
 export type RegistryRule = Decoded<typeof registryRule>;
 
-export interface ImageSource {
-  /** The registry's name as used in references, logins and `certs.d`, such as `docker.io`. */
-  readonly registry: string;
-  readonly repository: string;
-  /** The tag or digest. */
-  readonly target: string;
+export interface ImageSource extends ImageName {
   /** Whether plain HTTP is allowed. */
   readonly isInsecure: boolean;
-}
-
-/**
- * Returns the canonical form of an image reference. Docker Hub has two names, and keeps the images without an owner
- * under `library`.
- */
-function normalizeReference(reference: string): string {
-  return reference.replace(/^index\.docker\.io\//, "docker.io/").replace(/^docker\.io\/(?=[^/]+$)/, "$&library/");
 }
 
 /** Returns how many characters of an image reference a prefix from `registries.conf` matches; 0 for no match. */
@@ -48,8 +36,7 @@ function coveredChars(reference: string, prefix: string): number {
 }
 
 function sourceOf(reference: string, isInsecure: boolean): ImageSource {
-  const [, registry = "", repository = "", target = ""] = /^([^/]+)\/([^:@]+)[:@](.+)$/.exec(reference) ?? [];
-  return { registry, repository, target, isInsecure };
+  return { ...splitReference(reference), isInsecure };
 }
 
 function ruleFor(reference: string, rules: readonly RegistryRule[]): RegistryRule | undefined {
@@ -96,13 +83,17 @@ export const signaturePolicy = object({
   transports: optional(object({ docker: optional(map(anyString, requirements, 4_096)) })),
 });
 
-/** Whether a policy refuses an image whatever its signatures, so that none of it should be downloaded. */
-export function isRejected(image: string, policy: Decoded<typeof signaturePolicy>): boolean {
+/** What a signature policy says about an image before its signatures are read. Only Podman can resolve `unknown`. */
+export type PolicyVerdict = "accept" | "reject" | "unknown";
+
+export function policyVerdict(image: string, policy: Decoded<typeof signaturePolicy>): PolicyVerdict {
   const reference = normalizeReference(image);
   const labels = registryOf(reference).replace(/:\d+$/, "").split(".");
   const domains = labels.slice(1).map((_, index) => `*.${labels.slice(index + 1).join(".")}`);
   const scopes = [reference, ...namespacesOf(sourceOf(reference, false)), ...domains, ""];
   const byScope = new Map(Object.entries(policy.transports?.docker ?? {}));
   const required = scopes.map((scope) => byScope.get(scope)).find((found) => found !== undefined) ?? policy.default;
-  return required.some(({ type }) => type === "reject");
+  if (required.some(({ type }) => type === "reject")) return "reject";
+  const isUnconditional = required.length > 0 && required.every(({ type }) => type === "insecureAcceptAnything");
+  return isUnconditional ? "accept" : "unknown";
 }

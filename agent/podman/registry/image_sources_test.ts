@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { pure } from "../../../testing/pure.ts";
-import { imageSources, isOwnRegistry, isRejected, type RegistryRule } from "./image_sources.ts";
+import { imageSources, isOwnRegistry, policyVerdict, type RegistryRule } from "./image_sources.ts";
 
 const DIGEST = `sha256:${"a".repeat(64)}`;
 
@@ -60,11 +60,22 @@ pure("a blocked mirror is skipped, and a blocked registry keeps its mirrors", ()
   assertEquals(sources("r.example/app:1", rule("r.example", { Mirrors, Blocked: true })), ["m.example app 1"]);
 });
 
-pure("the most specific scope of a signature policy decides whether it rejects an image", () => {
+pure("the most specific scope of a signature policy decides about an image", () => {
   const [reject, signed] = [[{ type: "reject" }], [{ type: "signedBy" }]];
   const docker = { "r.example/shop": signed, "r.example/shop/app:bad": reject, "*.site.example": signed };
-  const rejects = (image: string) => isRejected(image, { default: reject, transports: { docker } });
+  const verdict = (image: string) => policyVerdict(image, { default: reject, transports: { docker } });
   const images = ["r.example/shop/app:1", "r.example/shop/app:bad", "r.example/app:1", "a.b.site.example:1/app:1"];
-  assertEquals(images.map(rejects), [false, true, true, false]);
-  assertEquals(isRejected("r.example/app:1", { default: reject, transports: { docker: { "": signed } } }), false);
+  assertEquals(images.map(verdict), ["unknown", "reject", "reject", "unknown"]);
+  assertEquals(
+    policyVerdict("r.example/app:1", { default: reject, transports: { docker: { "": signed } } }),
+    "unknown",
+  );
+});
+
+pure("a signature policy accepts an image only if it has no other requirement", () => {
+  const accept = { type: "insecureAcceptAnything" };
+  const verdicts = [[accept], [accept, { type: "sigstoreSigned" }], []].map((required) =>
+    policyVerdict("r.example/app:1", { default: required })
+  );
+  assertEquals(verdicts, ["accept", "unknown", "unknown"]);
 });

@@ -8,7 +8,7 @@ import { errorText, FleetError } from "../../../contracts/core/errors.ts";
 import type { ClientTls } from "../../../lib/http/fetch_run.ts";
 import { certificatesIn } from "../../../lib/http/trusted_authorities.ts";
 import { loginOf, type RegistryLogin } from "../../../lib/oci/registry_auth.ts";
-import { type ImageSource, isRejected, namespacesOf, signaturePolicy } from "./image_sources.ts";
+import { type ImageSource, namespacesOf, type PolicyVerdict, policyVerdict, signaturePolicy } from "./image_sources.ts";
 
 /** The paths of the files that affect a pull. Each list is in the order in which Podman searches. */
 export interface PodmanUserFiles {
@@ -103,15 +103,15 @@ export async function registryTls(files: PodmanUserFiles, { registry }: ImageSou
 }
 
 /**
- * Whether the signature policy refuses an image outright.
+ * Reads what the device's signature policy says about an image.
  *
  * @throws {FleetError} `E_USAGE` if the policy is malformed
  */
-export async function isRejectedByPolicy(files: PodmanUserFiles, image: string): Promise<boolean> {
+export async function readPolicyVerdict(files: PodmanUserFiles, image: string): Promise<PolicyVerdict> {
   const read = async (path: string) => signaturePolicy(JSON.parse(await Deno.readTextFile(path)), "");
   for (const path of files.policyFiles) {
     const policy = await ifPresent(path, read);
-    if (policy !== undefined) return isRejected(image, policy);
+    if (policy !== undefined) return policyVerdict(image, policy);
   }
-  return false;
+  return "unknown";
 }

@@ -100,13 +100,16 @@ function addPush(artifact: Command, runner: CommandRunner): void {
 
 /** Adds the command-line flags for {@link RegistryOptions}, except for `--registry-ca-file`. */
 export function addPushOptions(command: Command): Command {
-  return command.option("--force", "move the tag if it points to another artifact")
-    .option("--registry-user <name>", "log in as this user")
+  return addLoginOptions(command.option("--force", "move the tag if it points to another artifact"));
+}
+
+export function addLoginOptions(command: Command): Command {
+  return command.option("--registry-user <name>", "log in as this user")
     .option("--registry-password-file <file>", "read the user's password from this file")
     .option("--registry-auth-file <file>", "use the login saved by 'docker login' or 'podman login'");
 }
 
-function addCommonOptions(command: Command): Command {
+export function addCommonOptions(command: Command): Command {
   return command.option("--registry-ca-file <file>", "also trust these CAs (PEM)")
     .addOption(outputOption(["table", "json"]));
 }

@@ -24,11 +24,14 @@ import { bytesOf } from "../../../testing/bytes.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { parseLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { registryFlags } from "../../../testing/fleetctl/push_deltas.ts";
 import { programBytes } from "../../../testing/samples/artifact_bytes.ts";
+import { evolvingLayers } from "../../../testing/samples/layer_samples.ts";
 import { deployment, release } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
+import { RealRegistry } from "../../../testing/servers/podman/real_registry.ts";
 import { readyCallout } from "../../../testing/servers/identity/running_callout.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { type RegistryWorld, withRegistry } from "../artifacts/running_registry.ts";
@@ -118,6 +121,11 @@ async function openUser(plane: ControlPlane, { authority, caFile, directory, reg
   const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
   stack.use(await readyCallout(plane));
   const host = stack.use(startArtifactHost({ certificate: await authority.issue() }));
+  const images = stack.use(await RealRegistry.start(`${directory}/images`));
+  const imageFlags = await registryFlags(images, directory);
+  for (const [index, layer] of (await evolvingLayers("app", 3, 20_000, 100)).entries()) {
+    await images.push(`shop/api:${41 + index}`, [layer]);
+  }
   stack.adopt(Deno.cwd(), Deno.chdir);
   const answers = [
     [logsSubject("device-1"), { schema: 1, lines: [], cursorUs: 0, nowUs: 0 }],
@@ -157,6 +165,7 @@ async function openUser(plane: ControlPlane, { authority, caFile, directory, reg
         "GROUP",
         "edge",
       )
+      .replace("push-deltas registry.example", `push-deltas ${imageFlags} ${images.host}`)
       .replace("registry.example/fleet", `${registry.host}/${repository}`)
       .replace(/https:\/\/(?:artifacts\.example|id\.example\.com)/, host.origin)
       .replace(/tls:\/\/\S+/, plane.url).replace("nats.example.com", "127.0.0.1")

@@ -7,10 +7,12 @@
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE, type OciDescriptor } from "../../../contracts/releases/oci_artifact.ts";
 import { writeAll } from "../../../lib/byte_io.ts";
+import { LAYER_DELTA_TYPE } from "../../../lib/oci/delta/format.ts";
+import { deltaManifest, deltaTag, type LayerDelta } from "../../../lib/oci/delta/manifest.ts";
 import { bytes, bytesOf } from "../../../testing/bytes.ts";
 
 export interface Asked {
-  readonly kind: "token" | "index" | "manifest" | "blob" | "storage";
+  readonly kind: "token" | "index" | "manifest" | "deltas" | "blob" | "storage";
   readonly method: string;
   readonly name: string;
   readonly isPodman: boolean;
@@ -39,6 +41,7 @@ export class HostedRegistry implements AsyncDisposable {
   readonly #accepting = this.#accept();
   readonly #contents = new Map<string, Uint8Array>();
   readonly #layers = new Set<string>();
+  #deltaTag = "";
   #token = crypto.randomUUID();
   /** The digest of the manifest that the tag leads to. */
   manifest = "";
@@ -57,6 +60,14 @@ export class HostedRegistry implements AsyncDisposable {
     const manifests = [{ ...manifest, platform: { os: "linux", architecture: "amd64" } }];
     this.#contents.set("1", bytesOf({ mediaType: OCI_INDEX_TYPE, manifests }));
     this.manifest = manifest.digest;
+    this.#deltaTag = deltaTag({ mediaType: OCI_MANIFEST_TYPE, config, layers });
+  }
+
+  /** Publishes a delta for the last image. Its bytes count as those of a layer. */
+  pushDelta(content: Uint8Array, delta: Omit<LayerDelta, "blob">): void {
+    const blob = this.#add(LAYER_DELTA_TYPE, content);
+    this.#layers.add(blob.digest);
+    this.#contents.set(this.#deltaTag, bytesOf(deltaManifest([{ ...delta, blob }], blob)));
   }
 
   /** Deletes every image, as a garbage collection does after a tag has moved. */
@@ -139,5 +150,6 @@ function kindOf(path: string): Asked["kind"] {
   if (path.startsWith("/token")) return "token";
   if (path.startsWith("/storage/")) return "storage";
   if (path.includes("/blobs/")) return "blob";
+  if (path.includes("/delta-")) return "deltas";
   return path.includes("sha256:") ? "manifest" : "index";
 }

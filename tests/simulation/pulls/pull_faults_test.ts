@@ -52,12 +52,13 @@ const FAILURES: Readonly<Record<string, Failure>> = {
   },
 };
 
-/** Pulls an image of which the device has the first layer. The link breaks once in each of the others. */
+/** Pulls an image of which the device has the first layer. The second has a delta, and the link breaks in the third. */
 async function pullWith(layers: readonly Uint8Array[], failure?: Failure, atRequest = 0) {
   await using device = await PullingDevice.start();
   const { clock, registry } = device;
-  const [base = new Uint8Array(), ...missing] = layers;
+  const [base = new Uint8Array(), rebuilt = base, ...missing] = layers;
   registry.push(layers);
+  await device.offerDelta(rebuilt);
   registry.cutEveryBytes = 40_000;
   device.layers.add(`sha256:${sha256Hex(base)}`);
   const failed: Asked[] = [];

@@ -147,3 +147,36 @@ Deno.test("the agent's files make way if Podman's own download has no room besid
   await device.clock.advance(PULL_DOUBT_MS);
   assertEquals([await device.pull({ generation: 1 }), device.podmanTries], [undefined, 2]);
 });
+
+Deno.test("an image without deltas costs one more request, a HEAD, however many tries its pull takes", async () => {
+  await using device = await deviceWith(1, 2);
+  const { registry } = device;
+  await device.allowDeltas(layerOf(0));
+  refuse(device, 502, ({ name }) => name === digestOf(2));
+  assertStringIncludes(`${await device.pull()}`, "status 502");
+  device.restart();
+  registry.fault = () => undefined;
+  assertEquals([await device.pull(), registry.pulls], [undefined, 2]);
+  assertEquals(registry.asked.filter(({ kind }) => kind === "deltas").map(({ method }) => method), ["HEAD"]);
+});
+
+Deno.test("a registry that refuses or fails only the request for deltas gets the plain pull", async () => {
+  for (const status of [200, 403, 405, 500, 503]) {
+    await using device = await deviceWith(1);
+    await device.offerDelta(layerOf(1));
+    refuse(device, status, ({ kind }) => kind === "deltas");
+    assertEquals(
+      [await device.pull(), device.podmanTries, device.registry.layerBytes],
+      [undefined, 0, 10_000],
+      `${status}`,
+    );
+  }
+});
+
+Deno.test("a layer that the disk has no room to rebuild is downloaded, after the agent has tried to make room", async () => {
+  await using device = await deviceWith(1);
+  await device.offerDelta(layerOf(1), 2 ** 49);
+  let cleanups = 0;
+  const error = await device.pull({ makeRoom: () => Promise.resolve(++cleanups > 0) });
+  assertEquals([error, cleanups, device.podmanTries, device.registry.layerBytes], [undefined, 1, 0, 10_000]);
+});

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { brotliCompressSync } from "node:zlib";
 import type { LayerStorage } from "../../../agent/podman/pull/carrier_pull.ts";
 import type { PodmanRequest } from "../../../agent/podman/api/podman_http.ts";
 import { podmanUserFiles } from "../../../agent/podman/registry/podman_user_files.ts";
@@ -12,6 +13,10 @@ import { isFleetError } from "../../../contracts/core/errors.ts";
 import { FETCH_RESUME_MAX_MS, FETCH_RESUME_MIN_MS } from "../../../lib/http/fetch_run.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { ImageManifest } from "../../../lib/oci/image_manifest.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { OPERATION } from "../../../lib/oci/delta/format.ts";
+import { bytes, bytesOf } from "../../../testing/bytes.ts";
+import { writeFiles } from "../../../testing/samples/layer_samples.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 import { HostedRegistry } from "./hosted_registry.ts";
@@ -21,6 +26,7 @@ export const PAUSE_SCALE = 10;
 export const STALL_MS = 9_000;
 /** The workload loop's pause between two tries, in ms. */
 const RETRY_MS = 60_000;
+const OLD_DIFF_ID = `sha256:${sha256Hex("old")}`;
 
 /** A pause passes at once. A timeout passes only if the test advances the clock, so a slow machine reaches none. */
 class HastyClock extends FakeClock {
@@ -58,6 +64,31 @@ export class PullingDevice implements AsyncDisposable {
 
   get image(): string {
     return `${this.registry.host}/app:1`;
+  }
+
+  /** Gives the device what it needs for deltas: a policy that allows them, and an old layer with the file `f`. */
+  async allowDeltas(content: Uint8Array): Promise<void> {
+    await writeFiles(this.#temp.dir, {
+      "etc/containers/policy.json": bytesOf({ default: [{ type: "insecureAcceptAnything" }] }),
+      "vfs-layers/layers.json": bytesOf([{ "id": "old", "diff-digest": OLD_DIFF_ID }]),
+      "vfs/dir/old/f": content,
+    });
+  }
+
+  /**
+   * Publishes a delta for a layer, and gives the device the file that the delta copies.
+   *
+   * @param archiveBytes The size that the delta claims for the layer
+   */
+  async offerDelta(layer: Uint8Array, archiveBytes = layer.length): Promise<void> {
+    await this.allowDeltas(layer);
+    const size = [layer.length | 128, layer.length >> 7 | 128, layer.length >> 14];
+    const operations = Uint8Array.of(OPERATION.open, 1, ...bytes("f"), OPERATION.copy, ...size);
+    this.registry.pushDelta(brotliCompressSync(operations), {
+      from: OLD_DIFF_ID,
+      to: `sha256:${sha256Hex(layer)}`,
+      archiveBytes,
+    });
   }
 
   /** Whether the agent has a file of a layer. */
@@ -99,7 +130,11 @@ export class PullingDevice implements AsyncDisposable {
   #newAgent(): ResumingPull {
     const { host } = this.registry;
     const rule = { Prefix: host, Location: host, Insecure: true, Blocked: false, MirrorByDigestOnly: false };
-    const settings = { host: { arch: "amd64" }, store: { graphRoot: this.#temp.dir }, registries: { [host]: rule } };
+    const settings = {
+      host: { arch: "amd64" },
+      store: { graphRoot: this.#temp.dir, graphDriverName: "vfs" },
+      registries: { [host]: rule },
+    };
     const lines = async (request: PodmanRequest, onLine: (line: string) => void) => {
       const error = await this.#podmanPull(request);
       onLine(JSON.stringify(error === undefined ? { id: "c0ffee" } : { error }));

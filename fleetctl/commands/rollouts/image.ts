@@ -1,0 +1,92 @@
+/**
+ * `fleetctl image push-deltas`, which does not need NATS.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { image as imageName } from "../../../contracts/containers/image_reference.ts";
+import { registryOf } from "../../../contracts/containers/secrets.ts";
+import type { Column } from "../../../fleet/display/blocks.ts";
+import { byteSize } from "../../../fleet/display/format.ts";
+import { normalizeReference } from "../../../lib/oci/image_name.ts";
+import { printableJson } from "../../../lib/printable.ts";
+import { collect, decodeArgument, type OutputOptions } from "../../arguments.ts";
+import { registryAccessFor, type RegistryOptions } from "../../artifacts/publish.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import { publishDeltas, type UpdateCost } from "../../images/publish_deltas.ts";
+import { RemoteImage } from "../../images/remote_image.ts";
+import { renderTable } from "../../render/table.ts";
+import { note, withProgress } from "../../render/terminal.ts";
+import type { CommandRunner, FleetctlWorld } from "../../runner.ts";
+import { addCommonOptions, addLoginOptions } from "./artifact.ts";
+
+const EXAMPLES = `
+Examples:
+  fleetctl image push-deltas registry.example/shop/api:43 --from 42 --from 41`;
+
+const CONDITIONS = "A device uses deltas only if its deployment names the image by tag, without a digest,\n" +
+  "and its signature policy accepts the image without conditions.";
+
+const PUSH_HELP = `${EXAMPLES}
+
+Run it after you push an image, and before you deploy it. You can safely repeat it.
+${CONDITIONS}
+
+It reads the same variables as 'fleetctl artifact push'.`;
+
+interface PushDeltasOptions extends OutputOptions, RegistryOptions {
+  readonly image: string;
+  readonly from: readonly string[];
+}
+
+const COLUMNS: readonly Column<UpdateCost>[] = [
+  { title: "FROM", cell: ({ from }) => from.slice(from.lastIndexOf("/") + 1).replace(/(@sha256:.{12}).*/, "$1") },
+  { title: "ARCH", cell: ({ architecture }) => architecture },
+  { title: "DELTAS", cell: ({ deltas, layers }) => `${deltas}/${layers}` },
+  { title: "PLAIN", align: "right", cell: ({ plainBytes }) => byteSize(plainBytes) },
+  { title: "NOW", align: "right", cell: ({ deltaBytes }) => byteSize(deltaBytes) },
+  { title: "SAVED", align: "right", cell: ({ deltaBytes, plainBytes }) => byteSize(plainBytes - deltaBytes) },
+];
+
+export function addImage(root: Command, runner: CommandRunner): void {
+  const group = root.command("image").description("make image updates smaller").addHelpText("after", EXAMPLES);
+  const push = group.command("push-deltas")
+    .description("publish deltas, so that devices download only what has changed")
+    .argument("<image>", "the new image, with its registry")
+    .requiredOption("--from <image>", "an older tag, or image in the same registry; required, repeatable", collect)
+    .addHelpText("after", PUSH_HELP);
+  addCommonOptions(addLoginOptions(push)).action((name: string, options: PushDeltasOptions) => {
+    const image = decodeArgument(push, () => imageName(name, "IMAGE"));
+    const from = new Set(options.from.map((given) => olderImage(push, image, given)));
+    return runner.runStandalone(pushDeltasCommand, { ...options, image, from: [...from] });
+  });
+}
+
+/** The full name of the image that `--from` names. A bare tag or digest belongs to the new image's repository. */
+function olderImage(command: Command, image: string, given: string): string {
+  const repository = image.replace(/[:@][^/]*$/, "");
+  const separator = given.startsWith("sha256:") ? "@" : ":";
+  const name = given.includes("/") ? given : repository + separator + given;
+  const older = decodeArgument(command, () => imageName(name, "--from"));
+  // The command has one login, which must not be sent to another registry.
+  if (registryOf(normalizeReference(older)) !== registryOf(normalizeReference(image))) {
+    command.error(`--from is in ${registryOf(older)}, must be in the new image's registry ${registryOf(image)}`);
+  }
+  return older;
+}
+
+async function pushDeltasCommand(options: PushDeltasOptions, world: FleetctlWorld): Promise<ExitCode> {
+  const { environment, signal, terminal } = world;
+  const { from, image, output } = options;
+  const access = await registryAccessFor(options, environment, registryOf(image));
+  using opened = new DisposableStack();
+  const target = opened.use(new RemoteImage(image, access, "pull,push", signal));
+  const sources = from.map((name) => opened.use(new RemoteImage(name, access, "pull", signal)));
+  const updates = await withProgress(terminal, "deltas", (report) => publishDeltas(target, sources, report));
+  await terminal.out(output === "json" ? printableJson({ image, updates }) : renderTable(COLUMNS, updates, terminal));
+  if (updates.some(({ deltas, layers }) => deltas < layers)) {
+    await note(terminal, "Some changed layers have no delta, because it would save little or be too large.");
+  }
+  await note(terminal, CONDITIONS.replace("\n", " "));
+  return EXIT.ok;
+}
