@@ -19,6 +19,7 @@ import { FORMS } from "./forms.ts";
 import { FULL_DISKS } from "./full_disks.ts";
 import { FULL_VOLUMES } from "./full_volumes.ts";
 import { GRANTS } from "./grants.ts";
+import { IMAGE_DELTAS } from "./image_deltas.ts";
 import { INSTALLATION } from "./installation.ts";
 import { INTERRUPTIONS } from "./interruptions.ts";
 import { NOT_READY } from "./not_ready.ts";
@@ -76,6 +77,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...WORKLOAD_CHANGES,
   ...WORKLOAD_STORAGE,
   RESUMED_PULLS,
+  IMAGE_DELTAS,
   DISK_USE,
   ...GRANTS,
   ...STACKS,
