@@ -64,6 +64,12 @@ export const READ_ONLY_USER = "dashboard@fleet";
 /** Prefix of the delivery subjects of {@link READ_ONLY_USER}'s consumers, which its account imports. */
 export const READ_ONLY_DELIVERY_PREFIX = "fleet.view";
 
+/** The user with which a team's dashboard asks devices for logs and restarts. */
+export const HELP_DESK_USER = "helpdesk@fleet";
+
+/** Inbox prefix of {@link HELP_DESK_USER}. The other programs share a prefix, and their replies contain secrets. */
+export const HELP_DESK_INBOX_PREFIX = "_INBOX_help_desk";
+
 /** An empty stream that a restore creates. While it exists, operators only observe. */
 export const RESTORE_HOLD_STREAM = "FLEET_RESTORE_HOLD";
 

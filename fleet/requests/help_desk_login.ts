@@ -14,6 +14,7 @@ import { restartFilter } from "../../contracts/history/restart.ts";
 import {
   answerPrefix,
   ANSWERS_PROBE_SUBJECT,
+  HELP_DESK_INBOX_PREFIX,
   keySubject,
   logsSubject,
   restartSubject,
@@ -21,10 +22,7 @@ import {
   USER_INFO_SUBJECT,
 } from "../../contracts/subjects.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
-import { PROGRAM_INBOX_PREFIX } from "../../lib/bus/nats_settings.ts";
 import { withDeadline } from "../../lib/deadline.ts";
-
-export const HELP_DESK_USER = "helpdesk@fleet";
 
 /** The number of reply tokens, and so of the requests that can be open at once. */
 export const HELP_DESK_REQUESTS_MAX = 64;
@@ -40,7 +38,7 @@ export function helpDeskPermissions(): SubjectPermissions {
   const records = keySubject(BUCKETS.taskHistory, restartFilter({ deviceId: "*" }));
   return {
     publish: { allow: [USER_INFO_SUBJECT, ANSWERS_PROBE_SUBJECT, logsSubject("*"), restartSubject("*"), records] },
-    subscribe: { allow: [`${PROGRAM_INBOX_PREFIX}.>`, ...TOKENS.map((token) => `${answerPrefix("*")}.${token}`)] },
+    subscribe: { allow: [`${HELP_DESK_INBOX_PREFIX}.>`, ...TOKENS.map((token) => `${answerPrefix("*")}.${token}`)] },
   };
 }
 

@@ -5,7 +5,8 @@
  */
 import { BUCKET_SPECS, bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
 import { LOGIN_TIMEOUT_MS, NATS_CONTROL_LINE_BYTES } from "../../contracts/core/limits.ts";
-import { HELP_DESK_USER, helpDeskPermissions } from "../../fleet/requests/help_desk_login.ts";
+import { HELP_DESK_USER } from "../../contracts/subjects.ts";
+import { helpDeskPermissions } from "../../fleet/requests/help_desk_login.ts";
 import {
   ACCOUNTS,
   EVICTOR_PERMISSIONS,

@@ -24,6 +24,8 @@ import { serverUrl } from "../../contracts/devices/server_url.ts";
 import {
   consumerNamePrefix,
   deliveryPrefix,
+  HELP_DESK_INBOX_PREFIX,
+  HELP_DESK_USER,
   inboxPrefix,
   READ_ONLY_DELIVERY_PREFIX,
 } from "../../contracts/subjects.ts";
@@ -289,13 +291,15 @@ export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
   const bounds = { ...DEFAULT_BOUNDS, ...options.bounds };
   const isReadOnly = readOnlyUser(auth) !== undefined;
   const programDeliveries = isReadOnly ? READ_ONLY_DELIVERY_PREFIX : PROGRAM_INBOX_PREFIX;
+  const isHelpDesk = auth.kind === "password" && auth.user === HELP_DESK_USER;
+  const programInbox = isHelpDesk ? HELP_DESK_INBOX_PREFIX : PROGRAM_INBOX_PREFIX;
   const endpoints = { servers, caFile: tls.caFile, authorities: tls.authorities ?? [] };
   return {
     ...endpoints,
     name,
     auth,
     deviceId,
-    inboxPrefix: deviceId === undefined ? PROGRAM_INBOX_PREFIX : inboxPrefix(deviceId),
+    inboxPrefix: deviceId === undefined ? programInbox : inboxPrefix(deviceId),
     deliveryPrefix: deviceId === undefined ? programDeliveries : deliveryPrefix(deviceId),
     consumerNamePrefix: deviceId === undefined ? PROGRAM_CONSUMER_PREFIX : consumerNamePrefix(deviceId),
     tlsRequired: tls.required ?? requiresTls(endpoints),
