@@ -23,11 +23,17 @@ import { type CommandPorts, runCommand } from "./remote_command.ts";
 
 /** Maximum number of open streams. A browser opens up to six connections to one forwarded port. */
 export const STREAMS_MAX = 16;
+/** How long Podman keeps the monitor processes of a command that has ended, in minutes. They take about 0.5 MB. */
+export const MONITOR_MINUTES = 5;
+/** Maximum number of commands in that time. Without a limit, a script's loop could use up a small device's memory. */
+export const RECENT_COMMANDS_MAX = 200;
 /** How long a stopping agent waits for Podman to take the order to end the open commands, in ms. */
 const HANG_UP_MS = 1_000;
 
 const STOPPING = "the device's agent is stopping";
 const FULL = `the device has ${STREAMS_MAX} open commands and connections, which is its limit; close one of them`;
+const TOO_OFTEN = `the device has run ${RECENT_COMMANDS_MAX} commands in ${MONITOR_MINUTES} minutes, ` +
+  "which is its limit; wait, or run them in one shell";
 
 interface SupportOptions {
   readonly deviceId: string;
@@ -44,6 +50,7 @@ export class SupportService {
   /** The work on each open stream, by token. */
   readonly #sessions = new Map<string, Promise<void>>();
   readonly #requests = new Map<Stream, SupportRequest>();
+  #recentCommandsAtMs: number[] = [];
 
   constructor(options: SupportOptions) {
     this.#options = options;
@@ -105,6 +112,7 @@ export class SupportService {
       if (containers === null) {
         throw new StreamEnded("NotFound", "it runs no containers, because Podman is not enabled (install.sh --podman)");
       }
+      this.#admitCommand();
       // The command is not logged, because its arguments may contain a password.
       log.info("running a remote command", { deployment: exec.deployment, container: exec.container });
       return await runCommand(exec, stream, containers);
@@ -113,6 +121,14 @@ export class SupportService {
     using socket = await connectLocally(port);
     socket.setNoDelay(true);
     await relay(socket, stream);
+  }
+
+  /** Counts a command against {@link RECENT_COMMANDS_MAX}. @throws {StreamEnded} if it is one too many */
+  #admitCommand(): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    const recent = this.#recentCommandsAtMs.filter((atMs) => nowMs - atMs < MONITOR_MINUTES * 60_000);
+    if (recent.length >= RECENT_COMMANDS_MAX) throw new StreamEnded("Busy", TOO_OFTEN);
+    this.#recentCommandsAtMs = [...recent, nowMs];
   }
 }
 

@@ -89,9 +89,10 @@ export class DeviceRequests {
   /**
    * Checks that the server can route the device's answer, and that the device's heartbeat is not stale.
    *
+   * @param ifOffline What to tell the user to do if the device is offline
    * @throws {FleetError} `E_DEVICE_OFFLINE`, or `code` if the server cannot carry an answer
    */
-  async requireReachable(code: string): Promise<void> {
+  async requireReachable(code: string, ifOffline?: string): Promise<void> {
     if (!await this.#carriesAnswers()) {
       throw this.error(code, "an earlier release configured the NATS server; run 'install.sh --control-plane' again");
     }
@@ -104,10 +105,8 @@ export class DeviceRequests {
     if (heartbeat === null) return;
     const nowMs = await this.brokerNowMs();
     if (nowMs <= staleAtMs(decodeHeartbeatTime(heartbeat, await getHeartbeat(heartbeats, CLOCK_STEP_KEY)))) return;
-    throw this.error(
-      "E_DEVICE_OFFLINE",
-      `it is offline; its last heartbeat came ${age(nowMs - heartbeat.receivedAtMs)} ago`,
-    );
+    const problem = `it is offline; its last heartbeat came ${age(nowMs - heartbeat.receivedAtMs)} ago`;
+    throw this.error("E_DEVICE_OFFLINE", ifOffline === undefined ? problem : `${problem}; ${ifOffline}`);
   }
 
   async brokerNowMs(): Promise<number> {

@@ -55,7 +55,7 @@ export class SupportClient {
     if (support === undefined) {
       throw this.#requests.error("E_SUPPORT", `its agent ${agentVersion} is too old for that; upgrade it`);
     }
-    await this.#requests.requireReachable("E_SUPPORT");
+    await this.#requests.requireReachable("E_SUPPORT", "check its power and network, and try again");
     if (supportRefusal(support, target) === null) return;
     // Ask the device itself, because root may have allowed the request since the device's last report.
     await this.withStream({ ...target, dryRun: true }, (stream) => stream.read());

@@ -9,7 +9,7 @@ import { errorText } from "../../../contracts/core/errors.ts";
 import { untilAborted } from "../../../lib/async.ts";
 import { writeAll } from "../../../lib/byte_io.ts";
 import { sendAll } from "../../../lib/bus/stream/relay.ts";
-import type { Stream } from "../../../lib/bus/stream/stream.ts";
+import { type Stream, StreamEnded } from "../../../lib/bus/stream/stream.ts";
 import { decodeArgument, parseResourceName } from "../../arguments.ts";
 import type { ExitCode } from "../../errors.ts";
 import { enterRawMode, processStdio, type RawStdio } from "../../render/raw_stdio.ts";
@@ -30,7 +30,7 @@ type Container = Pick<ExecRequest, "container" | "deployment">;
 
 export function addExec(root: Command, runner: CommandRunner): void {
   root.command("exec").description("run a command in a container on one device")
-    .usage("[options] <device> <deployment/container> -- <command...>")
+    .usage("[options] DEVICE DEPLOYMENT/CONTAINER -- COMMAND...")
     .argument("<device>", "device name", (name) => parseResourceName(root, "Device", name))
     .argument("<deployment/container>", "where to run it", (text) => parseContainer(root, text))
     .argument("<command...>", "the program and its arguments")
@@ -74,6 +74,13 @@ async function attach(stream: Stream, { stdin, terminal }: ExecRequest, stdio: R
   while (true) {
     const { body, kind } = await stream.read();
     if (kind === "exit") return decodeBody(commandExit, body).code;
-    await untilAborted(writeAll(kind === "stderr" ? stdio.stderr : stdio.stdout, body), stream.ended);
+    const output = kind === "stderr" ? stdio.stderr : stdio.stdout;
+    await untilAborted(writeAll(output, body).catch(throwOutputError), stream.ended);
   }
+}
+
+function throwOutputError(error: unknown): never {
+  // A reader such as `head` has closed the pipe, which ends the program without a message.
+  if (error instanceof Deno.errors.BrokenPipe) throw error;
+  throw new StreamEnded("Failed", `this machine cannot write the output: ${errorText(error)}`);
 }

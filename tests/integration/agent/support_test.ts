@@ -1,12 +1,14 @@
 /** Support streams on a real NATS server. `podman/exec_test.ts` covers commands in real containers. */
 import { Buffer } from "node:buffer";
 import { randomBytes } from "node:crypto";
-import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
-import { STREAMS_MAX } from "../../../agent/support/support_service.ts";
+import { assert, assertEquals, assertMatch, assertRejects, unreachable } from "@std/assert";
+import { MONITOR_MINUTES, RECENT_COMMANDS_MAX, STREAMS_MAX } from "../../../agent/support/support_service.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { keySubject, READ_ONLY_USER, streamName, streamRoutes, supportSubject } from "../../../contracts/subjects.ts";
 import { STREAM_SILENCE_MS } from "../../../contracts/support/frames.ts";
-import { aborted } from "../../../lib/async.ts";
+import { DeviceRequests } from "../../../fleet/requests/device_requests.ts";
+import { SupportClient } from "../../../fleetctl/connection/support_client.ts";
+import { aborted, forEachConcurrently } from "../../../lib/async.ts";
 import { readToEnd, writeAll } from "../../../lib/byte_io.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { refusalFrame, Stream } from "../../../lib/bus/stream/stream.ts";
@@ -85,7 +87,7 @@ Deno.test("port-forward carries both directions intact across reconnects, and ou
 
 Deno.test("exec and port-forward say in one line why they cannot work", async () => {
   await using stack = new AsyncDisposableStack();
-  const { fleetctl, port, stopAgent, writePermissions } = await startEchoDevice(stack);
+  const { admin, fleetctl, port, stopAgent, writePermissions } = await startEchoDevice(stack);
   const fails = async (line: string, code: number, says: RegExp, user?: string) => {
     const { exited, terminal } = fleetctl(line.split(" "), undefined, user);
     assertEquals(await exited, code, terminal.stderr);
@@ -107,6 +109,11 @@ Deno.test("exec and port-forward say in one line why they cannot work", async ()
   await fails("exec d web/app -- ls", 6, /must correct \/etc\/harmony-fleet\/support.json: port/);
   await stopAgent();
   await fails("exec d web/app -- ls", 5, /it is offline/);
+  await (await admin.bucket(BUCKETS.deviceHeartbeat)).put("d", bytes("{}"));
+  const { prototype } = DeviceRequests;
+  stack.adopt(prototype.brokerNowMs, (original) => void (prototype.brokerNowMs = original));
+  prototype.brokerNowMs = async () => Date.now() + 3_600_000;
+  await fails("exec d web/app -- ls", 5, /last heartbeat came .* ago; check its power/);
 });
 
 Deno.test("a device bounds its streams", async (t) => {
@@ -153,6 +160,23 @@ Deno.test("a device bounds its streams", async (t) => {
     await stopAgent();
     await assertEnds(stream, /agent is stopping/);
   });
+});
+
+Deno.test("a device refuses commands while Podman still keeps the monitors of too many", async () => {
+  await using stack = new AsyncDisposableStack();
+  const clock = new FakeClock();
+  const noContainers = { own: { open: async () => null }, exec: { start: () => unreachable() } };
+  const { admin, writePermissions } = await startSupportDevice(stack, noContainers, clock);
+  await writePermissions('{"exec": true}');
+  const client = new SupportClient(admin.core, { deviceId: "d", what: "run it", timeoutMs: 30_000 });
+  const exec = { deployment: "web", container: "app", command: ["true"], stdin: false };
+  const run = () => client.withStream({ exec }, (stream) => stream.read());
+  const assertAdmitted = () => assertRejects(run, Error, "no such container");
+  await forEachConcurrently(Array.from({ length: RECENT_COMMANDS_MAX }), STREAMS_MAX, assertAdmitted);
+  await clock.advance(MONITOR_MINUTES * 60_000 - 1);
+  await assertRejects(run, Error, "200 commands in 5 minutes");
+  await clock.advance(1);
+  await assertAdmitted();
 });
 
 for (const user of ["other", READ_ONLY_USER]) {

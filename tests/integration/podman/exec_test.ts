@@ -63,6 +63,17 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     if (code === 0) assertEquals(out.length, 1_000_000);
     else assertMatch(err, /left input unread/);
   });
+  await t.step("says that this machine's disk is full, and restores the terminal", async () => {
+    const stdio = new MemoryStdio();
+    const rawModes: boolean[] = [];
+    stdio.stdin.isTerminal = () => true;
+    stdio.stdin.read = () => new Promise(() => {});
+    stdio.stdin.setRaw = (isRaw) => void rawModes.push(isRaw);
+    stdio.stdout.write = () => Promise.reject(new Error("No space left on device"));
+    const { code, err } = await run("echo lost", ["-it"], stdio);
+    assertMatch(err, /this machine cannot write the output: No space left/);
+    assertEquals([code, rawModes], [1, [true, false]]);
+  });
   await t.step("refuses a container that is not the agent's", async () => {
     await podman.podman("create", "--name=web.foreign", image, "true");
     assertEquals(await fleetctl(["exec", "d", "web/foreign", "--", "true"]).exited, 3);
