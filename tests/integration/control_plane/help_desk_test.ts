@@ -2,19 +2,16 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes, assertThrows } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import {
+  ANSWERS_PROBE_SUBJECT,
   DEVICE_API_PREFIX,
+  HELP_DESK_USER,
   keySubject,
   logsSubject,
   streamName,
   streamRoutes,
   supportSubject,
 } from "../../../contracts/subjects.ts";
-import {
-  HELP_DESK_REQUESTS_MAX,
-  HELP_DESK_USER,
-  ReplyTokens,
-  requestAsHelpDesk,
-} from "../../../fleet/requests/help_desk_login.ts";
+import { HELP_DESK_REQUESTS_MAX, ReplyTokens, requestAsHelpDesk } from "../../../fleet/requests/help_desk_login.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { succeeds } from "../../../testing/fleetctl/run_command.ts";
@@ -76,6 +73,13 @@ Deno.test("the help desk's login", async (t) => {
         assertStringIncludes(String(await desk.connection.subscribe(subject, options).closed), "Permissions Violation");
       }
     }
+  });
+
+  await t.step("gets the server's replies to itself, and not those to an administrator", async () => {
+    await desk.request({ subject: ANSWERS_PROBE_SUBJECT, what: "probe" });
+    const replies = desk.connection.subscribe(`${admin.options.inboxPrefix}.>`);
+    await desk.flush(WAIT_MS);
+    assert(replies.isClosed());
   });
 
   await t.step("gets each request's own answer, not a late one, and learns that a device is offline", async () => {
