@@ -8,13 +8,14 @@ import { createHash } from "node:crypto";
 import type { Architecture } from "../../contracts/core/formats.ts";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { moveIntoCache } from "../../testing/builds/move_into_cache.ts";
+import { runProgram } from "../../testing/run_program.ts";
 import { GATEWAY } from "./lab_network.ts";
 import { endingWithUs, labCache, makeRunFolder, removeRunFolder } from "./run_folder.ts";
 
 /** Systems that devices run, whatever they are made of. */
 export const CURRENT_SYSTEMS = ["debian-12", "debian-13"] as const;
-/** Systems that containers run: the oldest one has what the others no longer show. */
-export const LAB_SYSTEMS = ["debian-11", ...CURRENT_SYSTEMS] as const;
+/** Systems that containers run: the oldest one has what the others no longer show, and testing has what comes next. */
+export const LAB_SYSTEMS = ["debian-11", ...CURRENT_SYSTEMS, "debian-testing"] as const;
 const ARM_SYSTEMS = ["debian-12-arm64", "raspberry-pi"] as const;
 /** Systems that virtual machines run: those of another architecture cost them no more than their own. */
 export const VM_SYSTEMS = [...CURRENT_SYSTEMS, ...ARM_SYSTEMS] as const;
@@ -27,6 +28,7 @@ const SUITES: Readonly<Record<LabSystem, string>> = {
   "debian-11": "bullseye",
   "debian-12": "bookworm",
   "debian-13": "trixie",
+  "debian-testing": "testing",
   "debian-12-arm64": "bookworm",
   "raspberry-pi": "trixie",
 };
@@ -68,8 +70,8 @@ const PACKAGES = [
 const NEWER_PACKAGES: readonly string[] = ["passt", "netavark", "aardvark-dns"];
 
 function packagesOf(system: LabSystem): readonly string[] {
-  // Its netavark does not use iptables.
-  if (system === "debian-13") return [...PACKAGES, "nftables"];
+  // Their netavark does not use iptables.
+  if (system === "debian-13" || system === "debian-testing") return [...PACKAGES, "nftables"];
   return system === "debian-11" ? PACKAGES.filter((name) => !NEWER_PACKAGES.includes(name)) : PACKAGES;
 }
 
@@ -83,6 +85,11 @@ cgroup_manager = "cgroupfs"
 events_logger = "file"
 `;
 
+/** The storage of root's own Podman. Podman 6 would apply these paths to rootless users too. */
+const ROOT_STORAGE = `runroot = "/run/containers/storage"
+graphroot = "${CONTAINER_STORAGE}/storage"
+`;
+
 /** What a device needs because it is a container itself. install.sh writes none of this on a real device. */
 function filesOf(system: LabSystem): Readonly<Record<string, string>> {
   return {
@@ -91,9 +98,7 @@ function filesOf(system: LabSystem): Readonly<Record<string, string>> {
     // Podman 3 has no rootless overlay without FUSE.
     "etc/containers/storage.conf": `[storage]
 driver = "${system === "debian-11" ? "vfs" : "overlay"}"
-runroot = "/run/containers/storage"
-graphroot = "${CONTAINER_STORAGE}/storage"
-rootless_storage_path = "${CONTAINER_STORAGE}/$USER"
+${system === "debian-testing" ? "" : ROOT_STORAGE}rootless_storage_path = "${CONTAINER_STORAGE}/$USER"
 `,
     // udev does this on a real device.
     "etc/tmpfiles.d/tun.conf": "z /dev/net/tun 0666\n",
@@ -199,6 +204,7 @@ export async function bootstrap(
     ...["mmdebstrap", `--variant=${variant}`, `--architectures=${architecture}`, `--include=${packages.join(",")}`],
     // Scenarios offer the firmware package again, as a newer version.
     ...(isPi ? ["--skip=cleanup/apt/cache"] : []),
+    ...await expiryOptions(),
     ...[suite, `${work}/root`, sources],
   ]);
   const { success, stderr } = await new Deno.Command(program, {
@@ -213,6 +219,16 @@ export async function bootstrap(
   if (success) return;
   const last = new TextDecoder().decode(stderr).trim().split("\n").slice(-3).join("; ");
   throw new Error(`Cannot make the image of ${system}: ${last}`);
+}
+
+/**
+ * The options that make mmdebstrap treat an expired index as this machine's apt does. A machine whose mirror is a snapshot
+ * has that check off. The image itself keeps apt's default.
+ */
+async function expiryOptions(): Promise<string[]> {
+  const setting = await runProgram("apt-config", ["shell", "checks", "Acquire::Check-Valid-Until/b"]);
+  if (setting.trim() !== "checks='false'") return [];
+  return ['--aptopt=Acquire::Check-Valid-Until "false"', '--customize-hook=rm "$1/etc/apt/apt.conf.d/99mmdebstrap"'];
 }
 
 /** Removes images of a suite that were made by another recipe, which nothing looks for any more. */
