@@ -7,12 +7,35 @@
 import { moveIntoCache } from "../../testing/builds/move_into_cache.ts";
 import { runProgram } from "../../testing/run_program.ts";
 import { debianSources, imagePath } from "./lab_image.ts";
+import { ensurePackageMirror } from "./package_mirror.ts";
 import { makeRunFolder, removeRunFolder } from "./run_folder.ts";
 
-/** The path of a flat apt repository with all that the upgrade and these packages need. */
-export async function debian13Repository(packages: readonly string[]): Promise<string> {
+/** Adds a flat repository to a mirror, as one suite. */
+const ADD_SUITE = `
+  flat=$1 mirror=$2 suite=$3
+  index=$mirror/dists/$suite/main/binary-$(dpkg --print-architecture)
+  mkdir -p "$index" "$mirror/pool/$suite"
+  cp "$flat"/*.deb "$mirror/pool/$suite"
+  sed "s,^Filename: [.],Filename: pool/$suite," "$flat/Packages" >"$index/Packages"
+  cd "$mirror"
+  apt-ftparchive -o APT::FTPArchive::Release::Codename="$suite" release "dists/$suite" >Release
+  mv Release "dists/$suite"`;
+
+/** Writes an unsigned mirror. Its suites `bookworm` and `trixie` have these packages, and `trixie` has the whole upgrade. */
+export async function writeDebianMirror(folder: string, packages: readonly string[]): Promise<void> {
+  const suites = {
+    bookworm: await ensurePackageMirror("debian-12", packages),
+    trixie: await debian13Repository(packages),
+  };
+  for (const [suite, flat] of Object.entries(suites)) {
+    await runProgram("sh", ["-euc", ADD_SUITE, "sh", flat, folder, suite]);
+  }
+}
+
+/** The path of a flat apt repository with all that the upgrade and these packages need or recommend. */
+async function debian13Repository(packages: readonly string[]): Promise<string> {
   const image = imagePath("debian-12");
-  const path = `${image}.to-debian-13`;
+  const path = `${image}.to-debian-13-${packages.join("-")}`;
   if (await Deno.stat(path).then(() => true, () => false)) return path;
   const work = await makeRunFolder();
   try {
@@ -33,8 +56,10 @@ export async function debian13Repository(packages: readonly string[]): Promise<s
       "APT::Sandbox::User=root",
     ].flatMap((option) => ["-o", option]);
     await runProgram("apt-get", [...options, "-qq", "update"]);
-    const download = ["-qq", "--download-only", "--no-install-recommends", "full-upgrade", ...packages];
+    const download = ["-qq", "--download-only", "--install-recommends", "full-upgrade", ...packages];
     await runProgram("apt-get", [...options, ...download]);
+    // A real mirror offers other mail servers too, and apt takes this one if it may not have exim4.
+    await runProgram("apt-get", [...options, ...download, "sendmail-bin"]);
     await runProgram("sh", [
       "-c",
       'cd "$1" && rm -r partial && apt-ftparchive packages . >Packages',
