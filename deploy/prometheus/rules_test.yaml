@@ -76,6 +76,7 @@ tests:
       - { series: 'harmony_fleet_site_down{site="airport",instance="a"}', values: 1x1 }
       - { series: 'harmony_fleet_site_down{site="airport",instance="b"}', values: 1x1 }
       - { series: 'harmony_fleet_site_down{site="harbour",instance="a"}', values: 1x1 }
+      - { series: 'harmony_fleet_down_sites{instance="a"}', values: 2x1 }
     promql_expr_test:
       - expr: count by (site) (ALERTS{alertname="HarmonyFleetSiteDown", alertstate="firing"})
         eval_time: 0m
@@ -86,6 +87,7 @@ tests:
     input_series:
       - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="web"}', values: 9x19 0 }
       - { series: 'harmony_fleet_deployment_outage_urgent{deployment="web"}', values: 0x19 1 }
+      - { series: 'harmony_fleet_deployment_outage{deployment="web"}', values: 1x19 0 }
     alert_rule_test:
       - alertname: HarmonyFleetDeploymentFailing
         eval_time: 19m
@@ -97,6 +99,26 @@ tests:
               summary: Deployment web keeps going down
               command: fleetctl deployment devices web --phase unhealthy
               runbook: docs/troubleshooting/status.md#deploymentfailing
+
+  - name: outages of sites and deployments also page with the metrics of a 0.2.0 operator
+    interval: 1m
+    input_series:
+      - { series: "harmony_fleet_silent_sites", values: 0 2x15 }
+      - { series: "harmony_fleet_down_sites", values: 0 1x15 }
+      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="web"}', values: 0 9x15 }
+      - { series: 'harmony_fleet_deployment_outage{deployment="web"}', values: 0 1x15 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname=~"HarmonyFleetSite.*"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertname=~"HarmonyFleet(Site.*|DeploymentFailing)", alertstate="firing"})
+        eval_time: 14m
+        exp_samples:
+          - { labels: '{alertname="HarmonyFleetSiteDown"}', value: 1 }
+          - { labels: '{alertname="HarmonyFleetSiteSilent"}', value: 1 }
+      - expr: count by (deployment) (ALERTS{alertname="HarmonyFleetDeploymentFailing", alertstate="firing"})
+        eval_time: 16m
+        exp_samples: [{ labels: '{deployment="web"}', value: 1 }]
 
   - name: a hold for crashes pages only while the harm goes on
     interval: 1m
