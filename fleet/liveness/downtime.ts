@@ -54,7 +54,9 @@ export function outageTimes(downtime: Downtime): OutageTimes | undefined {
   const { lastOutage, outageSince } = downtime;
   if (outageSince !== undefined) {
     const { downMs = 0, from = outageSince } = continuedOutage(downtime) ?? {};
-    const urgentFromMs = Date.parse(outageSince) + DOWN_URGENT_AFTER_MS - downMs;
+    const remainingMs = DOWN_URGENT_AFTER_MS - downMs;
+    // The alerts name the sites that became urgent last, so another crash must not make an urgent outage look new.
+    const urgentFromMs = remainingMs > 0 ? Date.parse(outageSince) + remainingMs : Date.parse(from);
     return { since: from, urgentFromMs, urgentUntilMs: Infinity };
   }
   if (lastOutage === undefined || lastOutage.periods === 1 || lastOutage.downMs < DOWN_URGENT_AFTER_MS) {
