@@ -11,6 +11,7 @@ import { changedAtMs, foundReport } from "../deployments/reports.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
 import { isSoonAfter, SOON_AFTER_MS } from "../liveness/exposure.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
+import { rebootDueMs } from "../liveness/ordered_reboot.ts";
 import { agentChangedAtMs } from "../rollout/target.ts";
 import { valueChangeText } from "../secrets/catalog.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
@@ -73,7 +74,8 @@ export class DeploymentHistories {
  * Lists what a device installed shortly before it fell silent or crashed, latest first.
  *
  * Some devices are switched off at regular hours, such as overnight. During those hours the list is empty. Once such a
- * device is overdue, its last change is listed whatever its age, because that change might have broken the boot.
+ * device is overdue, its last change is listed whatever its age, because that change might have broken the boot. The
+ * list is also empty during a reboot that a task has ordered, until that reboot is overdue.
  *
  * @param crashedAtMs When the device's containers crashed. Used if the device is online
  */
@@ -88,6 +90,7 @@ export async function readRecentChanges(
   const backByMs = usuallyBackByMs(status);
   if (status === undefined || nowMs < (backByMs ?? 0)) return [];
   const troubleAtMs = isSilent(status) ? Date.parse(status.livenessSince) : crashedAtMs;
+  if (isSilent(status) && nowMs < (rebootDueMs(status, troubleAtMs) ?? 0)) return [];
   const ofHost = [agentChange(status), systemChange(status, troubleAtMs)].filter((change) => change !== undefined);
   const switches = deployments.map((onDevice) => ({ onDevice, atMs: switchedAtMs(onDevice, status) ?? -Infinity }));
   const timesMs = [...ofHost, ...switches].map(({ atMs }) => Math.max(0, atMs));

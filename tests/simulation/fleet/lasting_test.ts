@@ -109,15 +109,17 @@ Deno.test("health checks that fail for ten minutes in twelve stay urgent until 1
 Deno.test("the reboot of a system upgrade counts against a new version only once it is overdue", async () => {
   await using shop = await Shop.after(2, 3, [1]);
   const hold = async () => (await shop.resource("deployment"))?.status?.rollout?.hold?.reason;
+  const isVersionNamed = async () =>
+    (await shop.status()).findings.flatMap(({ why }) => why).some((line) => line.startsWith("Last change"));
   await shop.deploy(2);
   await shop.run(300);
   await shop.store.create("TaskRun", { name: "patch", labels: {}, spec: runSpec() });
   await shop.until("not all reboot", () => shop.machines.values().every(({ isRebooting }) => isRebooting));
   for (const machine of shop.machines.values()) machine.hasNetwork = false;
   await shop.run(19 * 60);
-  assertEquals(await hold(), undefined);
+  assertEquals([await hold(), await isVersionNamed()], [undefined, false]);
   await shop.run(4 * 60);
-  assertEquals(await hold(), "DevicesSilent");
+  assertEquals([await hold(), await isVersionNamed()], ["DevicesSilent", true]);
 });
 
 Deno.test("devices that are set up and then shipped raise no alarm over an old workload", async () => {
