@@ -20,9 +20,8 @@ import { type DownSite, lastDepartureMs, type Outages, type SilentSite } from ".
 
 const CATCHES_UP = "Each device catches up by itself when it reconnects";
 const STAYS_DOWN = "Devices retry where that can help, and otherwise stay down";
-export const STAYS_URGENT = `This stays urgent until the application has been up for ${
-  RECOVERED_AFTER_MS / 60_000
-} minutes`;
+const RECOVERY_MINUTES = RECOVERED_AFTER_MS / 60_000;
+export const STAYS_URGENT = `This stays urgent until the application has been up for ${RECOVERY_MINUTES} minutes`;
 const INTERMITTENT = `${INTERMITTENT_LABEL}=${INTERMITTENT_VALUE}`;
 
 export function outageFindings(view: FleetView, nowMs: number): Finding[] {
@@ -44,12 +43,11 @@ export function isSilentAt(device: Device, site: string): boolean {
 }
 
 function silentSiteFinding({ counts, isUrgent, pattern, silent, site }: SilentSite, view: FleetView): Finding {
+  const span = age(silent.lastMs - silent.firstMs + 1_000);
   const { advice, what } = {
     together: {
       what: "fell silent together",
-      advice: `All stopped within ${
-        age(silent.lastMs - silent.firstMs + 1_000)
-      }, so check the site's power and network`,
+      advice: `All stopped within ${span}, so check the site's power and network`,
     },
     late: {
       what: "are not back at their usual hour",
@@ -163,6 +161,7 @@ function downSitesFinding(sites: readonly DownSite[], view: FleetView, nowMs: nu
   const sinceMs = sites.reduce((firstMs, { counts }) => Math.min(firstMs, counts.down.firstMs ?? Infinity), Infinity);
   const devices = sites.reduce((sum, { counts }) => sum + counts.devices, 0);
   const offline = sites.reduce((sum, { counts }) => sum + counts.offline, 0);
+  const verb = recovering === 0 ? "is" : "keeps going";
   const where = sites.length === 1 ? "" : ` at ${sites.length} sites: ${someNames([...names])}`;
   const isDownThere = (device: Device) =>
     names.has(device.metadata.labels?.[SITE_LABEL] ?? "") && timedState(device).state === "down";
@@ -170,9 +169,7 @@ function downSitesFinding(sites: readonly DownSite[], view: FleetView, nowMs: nu
     code: "SiteDown",
     urgent: true,
     subject: sites.length === 1 ? `site/${first.site}` : "fleet",
-    what: `An application ${recovering === 0 ? "is" : "keeps going"} down on ${
-      down + recovering
-    } of ${devices} devices${where}`,
+    what: `An application ${verb} down on ${down + recovering} of ${devices} devices${where}`,
     why: [
       ...offline === 0 ? [] : [`${counted(offline, "other device")} there went offline`],
       ...changeLines(view, isDownThere),

@@ -33,7 +33,7 @@ export const FLEET_SILENT_PERCENT = 5;
  * A deployment has an outage if it is down on more than this percentage of its devices, and on at least
  * {@link URGENT_DEVICES_MIN}.
  */
-export const DEPLOYMENT_FAILING_PERCENT = 10;
+const DEPLOYMENT_FAILING_PERCENT = 10;
 
 /** A site where most devices are silent. */
 export interface SilentSite {
@@ -90,10 +90,9 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
     const affected = counts.silences.size - counts.offAsUsual(nowMs) + counts.down.size + counts.recovering(nowMs);
     if (!isMostOf(counts, affected)) continue;
     const windowMs = SITE_SILENT_WINDOW_MS + (counts.silenceLags.lastMs ?? 0);
-    const silences = [suddenSilence(counts, windowMs, nowMs), completeSilence(counts, nowMs)].filter((one) =>
-      one !== undefined
-    );
-    const silence = silences.find(({ isUrgent }) => isUrgent) ?? silences[0];
+    const sudden = suddenSilence(counts, windowMs, nowMs);
+    const complete = completeSilence(counts, nowMs);
+    const silence = [sudden, complete].find((one) => one?.isUrgent) ?? sudden ?? complete;
     if (silence !== undefined) {
       silentSites.push({ site, counts, ...silence });
       continue;
