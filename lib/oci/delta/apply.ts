@@ -1,6 +1,6 @@
 /**
  * Rebuilds a layer's archive from a delta. The delta is untrusted: it can read only the regular files of the old layer,
- * memory does not depend on it, and the work is bounded by the size of the archive.
+ * its memory has a fixed limit, and the work is bounded by the size of the archive.
  *
  * @module
  */
@@ -22,6 +22,8 @@ const BUSY_MAX_MS = 50;
 const VARINT_MAX_BYTES = 7;
 /** An `open` and a `seek` reach any byte, so more operations in a row without output could only waste time. */
 const IDLE_OPERATIONS_MAX = 2;
+/** The largest Brotli window, 4 MiB. The decompressor would allocate up to 1 GiB if a delta asked for that. */
+const WINDOW_MAX_BITS = 22;
 
 export interface Rebuild extends Pick<LayerDelta, "archiveBytes" | "to"> {
   readonly deltaPath: string;
@@ -106,7 +108,26 @@ function addTo(bytes: Uint8Array, addends: Uint8Array): void {
   for (let at = 0; at < bytes.length; at++) bytes[at] = (bytes[at] ?? 0) + (addends[at] ?? 0);
 }
 
+/** Whether a Brotli stream that begins with this byte needs too large a window (RFC 7932, section 9.1). */
+function exceedsWindow(firstByte: number): boolean {
+  // The RFC reserves this pattern, but the runtime reads it as the extension "large window".
+  if ((firstByte & 0x7f) === 0x11) return true;
+  // If the lowest bit is 0, the window has 16 bits.
+  if ((firstByte & 1) === 0) return false;
+  return 17 + (firstByte >> 1 & 7) > WINDOW_MAX_BITS;
+}
+
+async function firstByteOf(path: string): Promise<number> {
+  using file = await Deno.open(path);
+  const start = new Uint8Array(1);
+  await file.read(start);
+  return start[0] ?? 0;
+}
+
 async function* decompress(path: string): AsyncGenerator<Uint8Array, void> {
+  if (exceedsWindow(await firstByteOf(path))) {
+    throw deltaError(`its Brotli window has more than ${WINDOW_MAX_BITS} bits`);
+  }
   // The import is dynamic so that a device without deltas does not spend memory on the module.
   const { createBrotliDecompress } = await import("node:zlib");
   // The listener keeps an error that comes after the last read from ending the process.

@@ -68,6 +68,16 @@ Deno.test("a malformed delta is refused with its fault", async () => {
   }
 });
 
+Deno.test("a delta is refused if its Brotli window would take more than 4 MiB", async () => {
+  await using old = await oldLayer();
+  const withWindow = (bits: number) => {
+    const params = { [constants.BROTLI_PARAM_LGWIN]: bits, [constants.BROTLI_PARAM_LARGE_WINDOW]: Number(bits > 24) };
+    return old.apply(brotliCompressSync(Uint8Array.from(VALID), { params }));
+  };
+  for (const bits of [10, 16, 17, 21, 22]) assertEquals(await withWindow(bits), RESULT);
+  for (const bits of [23, 24, 25]) await assertRejects(() => withWindow(bits), FleetError, "more than 22 bits");
+});
+
 Deno.test("a fuzzed delta gives the right layer or a clean refusal", async () => {
   await using old = await oldLayer();
   const seed = freshSeed();
