@@ -85,12 +85,22 @@ add_control() {
   fi
 }
 
+check_version() {
+  for path in "$repository/${NAME}_"*_all.deb; do
+    [ -e "$path" ] || continue
+    published=${path%_all.deb}
+    dpkg --compare-versions "$version" gt "${published##*_}" ||
+      die "cannot publish version $version: devices would ignore it, because it is not higher than that of $path"
+  done
+}
+
 pack() {
   # Ubuntu's default is zstd, which Debian 11 cannot unpack.
   problem=$(dpkg-deb --root-owner-group -Zxz --build "$tree" "$work/package.deb" 2>&1) ||
     die "cannot pack $folder: $(printf '%s' "$problem" | sed "s,$tree/DEBIAN/,,g" | tr -s '\n ' ' ')"
-  package=$repository/${NAME}_$(dpkg-deb --field "$work/package.deb" Version)_all.deb
-  [ ! -e "$package" ] || die "cannot write $package: it exists, and devices install each version only once"
+  version=$(dpkg-deb --field "$work/package.deb" Version)
+  check_version
+  package=$repository/${NAME}_${version}_all.deb
   mkdir -p -- "$repository"
   mv -- "$work/package.deb" "$package"
   printf '%s\n' "$package"

@@ -12,6 +12,8 @@ here=${0%/*}
 . "$here/installer.sh"
 
 MAIL_SERVER_PIN=/etc/apt/preferences.d/harmony-fleet-debian-13
+# Exists on a device that has been listed for Debian 13. Such a device cannot go back to Debian 12.
+MOVE_MARK=$CONFIG/debian-13
 
 # Replaces the installer's record of pending restarts. The reboot after the system upgrade restarts everything.
 mark() { :; }
@@ -40,17 +42,21 @@ own_id() {
   member deviceId | tr -d '"'
 }
 
+is_listed() { grep -Fqx -e "$(own_id)" "$here/debian-13-devices"; }
+
+# runs_release PATTERN: whether the code name of the device's OS release matches.
+runs_release() { grep -Eqx "VERSION_CODENAME=\"?($1)\"?" "$root/etc/os-release"; }
+
 prepare_debian_13() {
-  if ! grep -Fqx -e "$(own_id)" "$here/debian-13-devices"; then
-    remove "$MAIL_SERVER_PIN"
-    return 0
-  fi
+  is_listed || [ -e "$root$MOVE_MARK" ] || return 0
   # Debian 13 counts too, because this version of the package may have unpacked a source that names bookworm.
-  if ! grep -Eqx 'VERSION_CODENAME="?(bookworm|trixie)"?' "$root/etc/os-release"; then
+  if ! runs_release 'bookworm|trixie'; then
+    remove "$MAIL_SERVER_PIN"
     say 'The apt sources stay as they are, because this device does not run Debian 12'
     return 0
   fi
-  pin_mail_server
+  put_file /dev/null "$MOVE_MARK" 644 root:root ''
+  if is_listed || runs_release bookworm; then pin_mail_server; else remove "$MAIL_SERVER_PIN"; fi
   set +f
   for source_file in "$root/etc/apt/sources.list" "$root"/etc/apt/sources.list.d/*.list "$root"/etc/apt/sources.list.d/*.sources; do
     [ ! -f "$source_file" ] || switch_suites "${source_file#"$root"}"

@@ -145,6 +145,18 @@ test("a device keeps its sources if it is not listed, or does not run Debian 12"
   assertEquals([space.read(SOURCES), space.has(PIN)], [DEBIAN_12, false]);
 });
 
+test("a device that is taken off the list keeps Debian 13's suites, and keeps the pin until it has moved", async (space) => {
+  const debian13 = DEBIAN_12.replace("bookworm", "trixie");
+  space.write({ "settings/debian-13-devices": "till-1", "settings/files/etc/apt/sources.list": DEBIAN_12 });
+  await space.install();
+  space.write({ "settings/debian-13-devices": "" });
+  await space.install();
+  assertEquals([space.read(SOURCES), space.has(PIN)], [debian13, true]);
+  space.write({ "device/etc/os-release": "VERSION_CODENAME=trixie\n" });
+  await space.install();
+  assertEquals([space.read(SOURCES), space.has(PIN)], [debian13, false]);
+});
+
 test("a device that has exim4 gets no pin against it", async (space) => {
   const exim = "Package: exim4-base\nStatus: install ok installed\nVersion: 4\nArchitecture: all\n";
   space.write({ "settings/debian-13-devices": "till-1", "device/var/lib/dpkg/status": exim });
@@ -171,8 +183,13 @@ test("the build refuses a mistake in one line, and publishes nothing", async (sp
   }
 });
 
-test("the build does not overwrite a published version", async (space) => {
+test("the build refuses a version that is not higher than every published one", async (space) => {
   space.write({ "settings/control": "Version: 7" });
   assertEquals((await space.build()).out, "apt/harmony-fleet-settings_7_all.deb\n");
-  assertStringIncludes((await space.build()).err, "it exists");
+  for (const version of [7, 6]) {
+    space.write({ "settings/control": `Version: ${version}` });
+    assertStringIncludes((await space.build()).err, "not higher than that of apt/harmony-fleet-settings_7_all.deb");
+  }
+  space.write({ "settings/control": "Version: 10" });
+  assertEquals((await space.build()).code, 0);
 });
