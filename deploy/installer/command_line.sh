@@ -24,7 +24,7 @@ parse() {
       --reset-config) reset=yes ;;
       --uninstall) action=uninstall ;;
       --control-plane) control=yes ;;
-      --allow-lockout | --no-viewers) init_options=$(printf '%s\n' "$init_options" "$1") ;;
+      --allow-lockout | --no-viewers | --help-desk | --no-help-desk) init_options=$(printf '%s\n' "$init_options" "$1") ;;
       --no-backups) backup_dir=none ;;
       --purge) purge=yes ;;
       -h | --help) usage && exit 0 ;;

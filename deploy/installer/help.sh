@@ -117,6 +117,8 @@ remembered):
                              --oidc-audience NAME and --oidc-claim NAME=VALUE
   --websocket-port N         also accept wss:// on this port, such as 443;
                              --websocket-url URL names a reverse proxy for it
+  --help-desk                let the team's dashboard show logs and restart
+                             containers; --no-help-desk turns that off again
   --oidc-device-claim NAME, --oidc-scope SCOPE, --fleet-size N, --admin NAME,
   --viewer NAME, --no-viewers, --listen ADDRESS, --port N, --tls-cert FILE,
   --tls-key FILE, --tls-ca FILE
