@@ -440,7 +440,7 @@ restore_data() {
   wait_until nats_answers
   if ! with_progress 'restoring the data' as_admin nats restore "$restore_from"; then
     ! has_foreign_buckets ||
-      die 'cannot restore: an operator on another machine has connected to this server; stop all operators and dashboards (on Kubernetes, scale them to 0), and run this again'
+      die 'cannot restore: an operator on another machine has connected to this server; stop all operators, callouts and dashboards (on Kubernetes, scale them to 0), and run this again'
     die "$(init_failure)"
   fi
   cp -- "$work/output" "$work/restored"
