@@ -1,6 +1,8 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
+import config from "../../deno.json" with { type: "json" };
 import { KINDS } from "../../fleet/kinds/registry.ts";
+import { compareDebianVersions } from "../../lib/debian_version.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 
@@ -36,4 +38,9 @@ Deno.test("no example replaces a resource of the first lesson, whose fleet may s
     const [, name = ""] = /^ {2}name: (\S+)/m.exec(await read(`examples/${KINDS[kind].singular}.yaml`)) ?? [];
     assert(name !== "" && !taken.includes(name), `${kind} ${name}`);
   }
+});
+
+Deno.test("the production guide releases an agent that is newer than the one that it has installed", async () => {
+  const [, next = ""] = /dev build --version ([\d.]+)/.exec(await read("docs/start/production.md")) ?? [];
+  assert(compareDebianVersions(next, config.version) > 0, `"${next}" must be higher than ${config.version}`);
 });
