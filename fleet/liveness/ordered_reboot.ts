@@ -19,6 +19,9 @@ export function rebootDueMs(status: DeviceStatus | undefined, leftAtMs: number):
   const dueMs = orderedMs + REBOOT_OVERDUE_MS;
   const isDuringReboot = orderedMs <= leftAtMs && leftAtMs < dueMs;
   if (!isDuringReboot) return undefined;
-  const hasRebooted = absencesSince(status, orderedMs).some(({ fromMs }) => orderedMs <= fromMs && fromMs < leftAtMs);
+  const absencesMs = absencesSince(status, orderedMs).map(({ fromMs }) => fromMs);
+  // A quick reboot leaves no absence, but a system upgrade reports its result only after its reboot.
+  const resultMs = Date.parse(status.systemChangedAt ?? "");
+  const hasRebooted = [...absencesMs, resultMs].some((atMs) => orderedMs <= atMs && atMs < leftAtMs);
   return hasRebooted ? undefined : dueMs;
 }

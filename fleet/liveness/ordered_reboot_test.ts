@@ -26,3 +26,10 @@ Deno.test("an ordered reboot puts a device on probation only if it was overdue",
   const endsMs = [30, 31].map((backAt) => comebackAfter(0, { metadata, status: rebooted(backAt) })?.probationEndsMs);
   assertEquals(endsMs, [30 * MINUTE_MS, (31 + 2 * 12) * MINUTE_MS]);
 });
+
+Deno.test("the reboot of a system upgrade explains no absence that begins after the upgrade's result", () => {
+  const dueMs = [9, 11, 16].map((resultAt) =>
+    rebootDueMs(sampleDeviceStatus({ rebootOrderedAt: at(10), systemChangedAt: at(resultAt) }), 15 * MINUTE_MS)
+  );
+  assertEquals(dueMs, [30 * MINUTE_MS, undefined, 30 * MINUTE_MS]);
+});
