@@ -109,6 +109,12 @@ const PORT_RETRY_MS = 300;
 
 /** The label that records which version of Podman created a container. */
 const VERSION_LABEL = `${OWN_LABEL_PREFIX}podman-version`;
+/**
+ * Follows the version in that label if the container has a static address, for the sake of a downgrade. At boot, a
+ * container with a dynamic address can take the static one, and an agent of 0.2.0 cannot assign another. But that agent
+ * recreates a container that does not start, if the label differs from Podman's version.
+ */
+const STATIC_ADDRESS_SUFFIX = "+static-address";
 
 interface PodmanEngineOptions {
   /** Size limit of a new container's log, if Podman logs to a file. */
@@ -281,8 +287,8 @@ export class PodmanEngine implements ContainerEngine {
     return false;
   }
 
-  async isFromOtherVersion({ labels }: EngineContainer): Promise<boolean> {
-    return labels[VERSION_LABEL] !== await this.version();
+  async isFromOtherVersion({ labels }: Pick<EngineContainer, "labels">): Promise<boolean> {
+    return labels[VERSION_LABEL]?.replace(STATIC_ADDRESS_SUFFIX, "") !== await this.version();
   }
 
   limitLogs(ids: readonly string[]): Promise<void> {
@@ -478,7 +484,8 @@ export class PodmanEngine implements ContainerEngine {
     const what = `create ${given.name}`;
     const image = given.inheritedVolumes?.length ? await this.#inspectImage(given.image) : null;
     const versions = await readVersions(this.#api);
-    const labels = { ...given.labels, [VERSION_LABEL]: versions.Version };
+    const suffix = given.network?.address === undefined ? "" : STATIC_ADDRESS_SUFFIX;
+    const labels = { ...given.labels, [VERSION_LABEL]: versions.Version + suffix };
     const spec = await this.networking.adaptSpec({ ...given, labels }, versions);
     if (spec.network !== undefined) await this.#ensureNetwork(spec.network);
     const send = (sent: ContainerSpec) =>

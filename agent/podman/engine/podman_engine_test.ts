@@ -118,3 +118,26 @@ Deno.test("the default host name yields to the spec's own, and to the device's w
     sharesHostname = true;
     assertEquals(await engine.create(spec), "device");
   }));
+
+Deno.test("only an older agent takes a container with a static address for one of another Podman", () =>
+  inTempDir(async (folder) => {
+    const path = `${folder}/podman.sock`;
+    let Version = "5.4.2";
+    let labels: Record<string, string> = {};
+    await using _server = Deno.serve({ path, onListen() {} }, async (request) => {
+      if (request.url.endsWith("/info")) {
+        return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "" } });
+      }
+      if (request.url.endsWith("/exists")) return new Response(null, { status: 204 });
+      if (!request.url.endsWith("/create")) return Response.json({ Version });
+      labels = (await request.json()).labels;
+      return Response.json({ Id: "a" }, { status: 201 });
+    });
+    const network = { name: "shared", labels: {}, names: [], address: "10.89.0.2" };
+    const engine = new PodmanEngine(path);
+    await engine.create({ ...containerContent({ name: "app", image: "app:1" }), name: "app", network });
+    assertEquals(Object.values(labels), ["5.4.2+static-address"]);
+    assertEquals(await engine.isFromOtherVersion({ labels }), false);
+    Version = "5.8.0";
+    assertEquals(await engine.isFromOtherVersion({ labels }), true);
+  }));
