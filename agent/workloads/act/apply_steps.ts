@@ -295,8 +295,12 @@ export async function startContainer(
   id: string,
   { downtimes, identities }: ApplyOptions,
 ): Promise<void> {
-  await callEngine("start", () => identities.start(slot, id));
-  downtimes.noteStart(slot.owner);
+  try {
+    await callEngine("start", () => identities.start(slot, id));
+  } finally {
+    // A failed start counts too. Otherwise a container that cannot start would excuse the others' crashes for ever.
+    downtimes.noteStart(slot.owner);
+  }
 }
 
 const REASONS = {

@@ -151,8 +151,45 @@ test("a requested restart succeeds although a dependant exits until its server l
 });
 
 test("a dependant that has yet to start does not excuse its server", async (world) => {
-  world.engine.broken.set("web-1.api", "no such file");
-  await restart(world, { container: "api" });
+  const job = app("migrate", "1", undefined, { restartPolicy: "no" });
+  desire(world, [
+    ...stack("1", "2", "1", { dependsOn: [{ name: "db" }, { name: "migrate", condition: "completed" }] }),
+    job,
+  ]);
+  await world.clock.advance(70_000);
+  assertEquals(runs(world), ["db 1", "migrate 1", "worker 1"]);
   await exitFor(world, 1, "db");
   await world.until("the crash", () => view(world)?.containers[0]?.reason === "ContainerRestarts", 60_000);
 });
+
+for (const firstExitS of [1, 5, 10]) {
+  test(`backoff does not hide a client that exits from second ${firstExitS} of the soak on`, async (world) => {
+    await deploy(world, stack("2"));
+    await world.clock.advance(firstExitS * 1_000);
+    await exitFor(world, 75 - firstExitS, "api");
+    assertEquals(view(world)?.phase, "failed");
+  });
+}
+
+test("a container that cannot start excuses the others for only a minute", async (world) => {
+  world.engine.broken.set("web-1.worker", "no such file");
+  boot(world);
+  await world.clock.advance(61_000);
+  await exitFor(world, 1, "api");
+  await world.until("the crash", () => view(world)?.containers[1]?.reason === "ContainerRestarts", 60_000);
+});
+
+for (const seconds of [1, 5, 14]) {
+  test(`a good release arrives if the agent dies after ${seconds} s of excused exits`, async (world) => {
+    desire(world, stack("2", "2"));
+    await exitFor(world, seconds, "api");
+    world.engine.before = () => new Promise(() => {});
+    await world.clock.advance(5_000);
+    world.forsake();
+    world.engine.before = () => {};
+    world.begin();
+    await exitFor(world, 20, "api");
+    await until(world, "ready");
+    assertEquals([failures(world), runs(world)], [[], ["api 2", "db 2", "worker 1"]]);
+  });
+}

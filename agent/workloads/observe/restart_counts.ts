@@ -66,8 +66,6 @@ interface Watched {
   /** When a restart was last seen. */
   restartedMs: number;
   backoffs: number;
-  /** The backoffs for excused exits. Counting them in `backoffs` would delay the rollback of a real crash loop. */
-  excusedBackoffs: number;
   /** The earliest time at which the agent will start or restart this container again. */
   notBeforeMs: number;
 }
@@ -143,13 +141,13 @@ export class RestartCounts {
     const earlier = this.#earlier.get(container.id);
     const total = earlier ? earlier.total + startsBetween(earlier, container).byPodman : container.restarts ?? 0;
     // Restarts before the agent first listed the container may be months old, so they do not count as recent.
-    const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0, notBeforeMs: 0 };
+    const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0 };
     const mayHaveCrashed = earlier !== undefined || total > 0 && !observation.isExcused;
     return {
       observation,
       doubtEndsMs: mayHaveCrashed ? this.#clock.monotonicMs() + RESTART_STABLE_MS : 0,
       total,
-      excusedBackoffs: 0,
+      notBeforeMs: -Infinity,
       ...calm,
     };
   }
@@ -176,10 +174,10 @@ export class RestartCounts {
     // Declare a crash loop only if two polls of Podman both saw restarts. After just one, the container may have
     // recovered already, and should be left running.
     watched.isLooping = isClose && starts.byPodman > 0 && watched.burst >= LOOP_RESTARTS_MIN;
-    const isUnstable = watched.recent > 0 || watched.excusedBackoffs > 0;
+    const hasBackedOff = watched.notBeforeMs > watched.restartedMs;
+    const isUnstable = watched.recent > 0 || hasBackedOff;
     if (restarts > 0 || isUnstable && starts.all > 0) watched.restartedMs = nowMs;
     const isWell = !observation.isDown && observation.container.health !== "unhealthy";
-    if (isWell && nowMs - watched.restartedMs > LOOP_GAP_MS) watched.excusedBackoffs = 0;
     if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) watched.recent = watched.backoffs = 0;
   }
 
@@ -199,7 +197,8 @@ export class RestartCounts {
     if (!isLooping && !isDue) return undefined;
     if (!isLooping) watched.failedRunS = startedAtS;
     watched.isStopExcused = isLooping && watched.observation.isExcused;
-    const earlierBackoffs = watched.isStopExcused ? watched.excusedBackoffs++ : watched.backoffs++;
+    // The pause for excused exits does not grow. A long one would hide a broken client until the soak is over.
+    const earlierBackoffs = watched.isStopExcused ? 0 : watched.backoffs++;
     const backoffMs = doubledMs(earlierBackoffs, { minMs: BACKOFF_MIN_MS, maxMs: BACKOFF_MAX_MS });
     watched.notBeforeMs = nowMs + backoffMs;
     watched.isLooping = false;
