@@ -6,10 +6,9 @@
  */
 import type { Addresses, ContainerNetwork } from "../../agent/podman/port.ts";
 
-/** The start of every address. The networks are isolated, so they can all have the same subnet. */
-const PREFIX = "10.89.0.";
-
 export class FakeAddresses implements Addresses {
+  /** The start of every address. The networks are isolated, so they can all have the same subnet. */
+  prefix = "10.89.0.";
   /** The network that each container joins at its start, by container ID. */
   readonly joined = new Map<string, ContainerNetwork>();
   /** The address of each container's latest run, by container ID. */
@@ -26,7 +25,7 @@ export class FakeAddresses implements Addresses {
 
   async subnetOf(network: ContainerNetwork): Promise<string> {
     this.#ensure(network);
-    return `${PREFIX}0/24`;
+    return `${this.prefix}0/24`;
   }
 
   async addressOf(id: string, networkName: string): Promise<string | null | undefined> {
@@ -65,7 +64,7 @@ export class FakeAddresses implements Addresses {
   #nextFree(id: string, networkName: string): string {
     const count = this.#counters.get(networkName) ?? 0;
     this.#counters.set(networkName, count + 1);
-    const address = `${PREFIX}${2 + count % 253}`;
+    const address = `${this.prefix}${2 + count % 253}`;
     return this.conflictOf(id, address) === undefined ? address : this.#nextFree(id, networkName);
   }
 }

@@ -156,7 +156,7 @@ export class WorkloadLoop {
     downtimes.restore(kept);
     images.restore(kept.images, kept.unfitImages ?? []);
     volumes.restore(kept.volumes ?? []);
-    identities.restore(kept.identities ?? []);
+    identities.restore(kept);
     survey.restore(kept.endedJobs ?? []);
     interrupted.restore(kept);
   }

@@ -25,7 +25,13 @@ import {
   ownershipOf,
   podmanName,
 } from "../container_labels.ts";
-import { type DeploymentRecord, KEPT_IDENTITIES_MAX, type KeptIdentity, keptIdentity } from "../kept_workloads.ts";
+import {
+  type DeploymentRecord,
+  KEPT_IDENTITIES_MAX,
+  type KeptIdentity,
+  keptIdentity,
+  type KeptWorkloads,
+} from "../kept_workloads.ts";
 import { isNamed, type Owned, runOf } from "../plan/deployment_record.ts";
 import { chooseAddress, hasEarlierClient, sharesNetwork } from "../plan/plan_addresses.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
@@ -34,6 +40,7 @@ import type { SlotPlan } from "../plan/plan_slots.ts";
 const ADDRESS_TRIES_MAX = 8;
 
 interface IdentitiesOptions {
+  readonly bootId: string;
   readonly deviceId: string;
   readonly engine: Pick<ContainerEngine, "addresses" | "start">;
   readonly log: Logger;
@@ -58,14 +65,17 @@ export class ContainerIdentities {
   readonly #identities = new Map<string, KeptIdentity>();
   /** The attachments, keyed by container ID. */
   #attachments = new Map<string, Attachment>();
+  /** Whether the restored addresses are from this boot, so that running clients may have looked them up. */
+  #isSameBoot = false;
 
   constructor(options: IdentitiesOptions) {
     this.#options = options;
   }
 
   /** Restores the identities that the previous agent process saved. */
-  restore(kept: readonly KeptIdentity[]): void {
-    for (const identity of kept) this.#identities.set(podmanName(identity), identity);
+  restore({ bootId, identities = [] }: Pick<KeptWorkloads, "bootId" | "identities">): void {
+    this.#isSameBoot = bootId === this.#options.bootId;
+    for (const identity of identities) this.#identities.set(podmanName(identity), identity);
   }
 
   /** The identities to save for the next agent process. */
@@ -99,8 +109,9 @@ export class ContainerIdentities {
     this.#options.onProgress();
     const address = await this.#options.engine.addresses.addressOf(container.id, networkName(owner));
     if (address === undefined) return;
-    // The first address that an agent process sees is never a move. It may follow a boot, which restarts all clients.
-    const hasMoved = attachment.run !== undefined && address !== (this.#identityOf(owner).address ?? address);
+    // A container's first address after a boot is not a move, because the boot has restarted its clients too.
+    const hasRunBefore = attachment.run !== undefined || this.#isSameBoot && Boolean(container.restarts);
+    const hasMoved = hasRunBefore && address !== (this.#identityOf(owner).address ?? address);
     attachment.run = runOf(container);
     attachment.isMisplaced = address === null || hasMoved && hasEarlierClient(one, running);
     if (address !== attachment.staticAddress) attachment.staticAddress = undefined;

@@ -57,6 +57,11 @@ const EVENTS: Record<string, (world: WorkloadWorld) => Promise<unknown>> = {
   "a restart": (world) => restart(world, false),
   "a recreation": (world) => restart(world, true),
   "a crash": async (world) => world.engine.restart(idOf(world, "api")),
+  "a crash between two agent processes": async (world) => {
+    await world.end();
+    world.engine.restart(idOf(world, "api"));
+    world.begin();
+  },
   "a rollback": async (world) => {
     world.engine.broken.set("web-1.api_next", "no such file");
     desire(world, stack("2", "2"));
@@ -123,6 +128,15 @@ test("this", "get their network back if a power cut has left them without it", a
   world.begin();
   await world.clock.advance(1_000);
   assertEquals(addresses(world), before);
+});
+
+test("this", "move into the subnet of a network that was created again", async (world) => {
+  world.forsake();
+  world.engine.powerCut();
+  world.engine.addresses.prefix = "10.89.7.";
+  world.begin();
+  await world.clock.advance(1_000);
+  assertEquals(addresses(world), ["10.89.7.254", "10.89.7.253", "10.89.7.252", "10.89.7.251"]);
 });
 
 test("this", "start at another address if someone else's container has theirs", async (world) => {
