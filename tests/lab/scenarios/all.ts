@@ -36,7 +36,7 @@ import { REBOOTS } from "./reboots.ts";
 import { RECOVERY } from "./recovery.ts";
 import { REPORTED_FIELDS } from "./reported_fields.ts";
 import { RESUMED_PULLS } from "./resumed_pulls.ts";
-import { STABLE_ADDRESSES } from "./stable_addresses.ts";
+import { DOWNGRADED_ADDRESSES, STABLE_ADDRESSES } from "./stable_addresses.ts";
 import { STACKS } from "./stacks.ts";
 import { SUPPORT } from "./support.ts";
 import { SYSTEM_UPGRADES } from "./system_upgrades.ts";
@@ -82,6 +82,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...GRANTS,
   ...STACKS,
   STABLE_ADDRESSES,
+  DOWNGRADED_ADDRESSES,
   COMPOSE_STACK,
   SUPPORT,
   ...REBOOTS,

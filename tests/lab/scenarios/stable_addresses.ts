@@ -5,13 +5,14 @@
  */
 import { assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { SIXTH_RELEASE } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
-import { AGENT, DEVICE_ID } from "../lab_fleet.ts";
+import { AGENT, DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { askPodman, importAppImage } from "../lab_podman.ts";
 import { assertEnd, type Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
@@ -33,6 +34,12 @@ done; wait`;
 
 type Changes = Readonly<Record<string, Partial<WorkloadContainer>>>;
 
+/** The new db and api inherit the two lowest addresses. At boot, api waits until old containers have taken those. */
+const COLLIDING: Changes = {
+  db: { env: { VERSION: "2" } },
+  api: { dependsOn: [{ name: "queue" }, { name: "cache" }] },
+};
+
 function stack(changes: Changes): WorkloadContainer[] {
   const service = (name: string, script: string, more?: Partial<WorkloadContainer>) =>
     containerOf(name, { command: ["/bin/sh", "-c", script], sharedNetwork: true, stopSignal: "SIGKILL", ...more });
@@ -44,6 +51,15 @@ function stack(changes: Changes): WorkloadContainer[] {
     ...SERVERS.map((name) => service(name, SERVER_SCRIPT, changes[name])),
     service("proxy", PROXY_SCRIPT, proxy),
   ];
+}
+
+/** Returns a function that releases a version of the stack, and waits until it is ready. */
+function releaserOf({ fleet }: LabFleet) {
+  const writer = new DesiredStateWriter(fleet.bus, DEVICE_ID);
+  return async (generation: number, changes: Changes) => {
+    await writer.write([{ ...entryDocument(1, stack(changes), generation), schema: 4 }]);
+    await untilReported(fleet.bus, [`web-1 ${generation} ready`], DEVICE_ID, WAIT_MS);
+  };
 }
 
 async function inspect(device: Device, name: string): Promise<{ id: string; pid: number; address?: string }> {
@@ -76,12 +92,8 @@ export const STABLE_ADDRESSES: Scenario = {
   options: { ...WORKLOAD_OPTIONS, commit: SIXTH_RELEASE },
   tools: ["git"],
   async run(lab) {
-    const { device, fleet } = lab;
-    const writer = new DesiredStateWriter(fleet.bus, DEVICE_ID);
-    const release = async (generation: number, changes: Changes) => {
-      await writer.write([{ ...entryDocument(1, stack(changes), generation), schema: 4 }]);
-      await untilReported(fleet.bus, [`web-1 ${generation} ready`], DEVICE_ID, WAIT_MS);
-    };
+    const { device } = lab;
+    const release = releaserOf(lab);
     const inspectAll = () => Promise.all([...SERVERS, "proxy"].map((name) => inspect(device, name)));
     await importAppImage(device);
     await release(1, {});
@@ -90,8 +102,7 @@ export const STABLE_ADDRESSES: Scenario = {
     await assertEnd(lab, await lab.release({ version: "1.1.0" }), { version: "1.1.0", phase: "complete" });
     assertEquals(await inspectAll(), old);
 
-    // The new db and api inherit the two lowest addresses. At boot, api waits until old containers have taken those.
-    await release(2, { db: { env: { VERSION: "2" } }, api: { dependsOn: [{ name: "queue" }, { name: "cache" }] } });
+    await release(2, COLLIDING);
     assertEquals(await hostnames(device), names);
     const ids = (await inspectAll()).map(({ id }) => id);
     const inherited = (await inspect(device, "api")).address;
@@ -111,5 +122,29 @@ export const STABLE_ADDRESSES: Scenario = {
     assertEquals(await hostnames(device), names);
     assertEquals((await inspect(device, "api")).address, moved);
     assertEquals((await inspectAll()).map(({ id }) => id), ids);
+  },
+};
+
+export const DOWNGRADED_ADDRESSES: Scenario = {
+  ...STABLE_ADDRESSES,
+  name: "downgraded-addresses",
+  title: "after a downgrade, the older agent recreates a container whose static address is taken at boot",
+  async run(lab) {
+    const { device, fleet, paths } = lab;
+    const release = releaserOf(lab);
+    await importAppImage(device);
+    await release(1, {});
+    await assertEnd(lab, await lab.release({ version: "1.1.0" }), { version: "1.1.0", phase: "complete" });
+    await release(2, COLLIDING);
+
+    const bytes = await Deno.readFile(device.hostPath(`${paths.binariesDirectory}/fleet-agent-v1.0.0`));
+    const url = fleet.host.answer("/older-agent", { kind: "file", bytes });
+    const downgrade = await lab.upgrade("1.0.0", { url, sha256: sha256Hex(bytes), sizeBytes: bytes.length });
+    await assertEnd(lab, downgrade, { version: "1.0.0", phase: "complete" });
+    const { id } = await inspect(device, "api");
+    await device.shutDown("reboot");
+    await device.boot();
+    await hostnames(device);
+    assertNotEquals((await inspect(device, "api")).id, id);
   },
 };
