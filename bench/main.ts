@@ -9,6 +9,7 @@ import { sourcePaths } from "../build/source_tree.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "./measure/bench_directory.ts";
 import { runRound } from "./measure/bench_round.ts";
 import { benchDelta } from "./artifacts/delta/command.ts";
+import { benchForward } from "./device/forward/command.ts";
 import { benchImageDeltas } from "./device/image_deltas/command.ts";
 import { benchPull } from "./device/pull/command.ts";
 import { benchRest } from "./device/rest/command.ts";
@@ -22,6 +23,7 @@ const USAGE = `usage: ./dev bench [NAME...] [OPTIONS]
        ./dev bench delta              delta downloads, next to zsync and casync if they are installed
        ./dev bench image-deltas [SAMPLE...]
                                       image deltas, next to rdiff and xdelta3 if they are installed
+       ./dev bench forward            a download through fleetctl port-forward, next to plain TCP
        ./dev bench pull               an image pull over a link that keeps breaking
        ./dev bench rest [--seconds N] [--baseline COMMIT]
                                       agent and updater on an idle device, and those of COMMIT; default: 300 seconds
@@ -138,6 +140,7 @@ async function main(args: readonly string[]): Promise<number> {
   if (args.includes("--help")) return write(USAGE), 0;
   if (args[0] === "rest") return await benchRest(args.slice(1), write);
   if (args[0] === "image-deltas") return await benchImageDeltas(args.slice(1), write);
+  if (args.join() === "forward") return await benchForward(write);
   if (args.join() === "pull") return await benchPull(write);
   if (args.join() === "delta") return await benchDelta(write);
   const files = benchFiles(await sourcePaths(REPOSITORY_ROOT));
