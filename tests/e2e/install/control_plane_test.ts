@@ -263,7 +263,11 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     const unit = "/etc/systemd/system/fleet-dashboard.service";
     assert(!(unit in installed));
     await Deno.copyFile(`${release}/systemd/fleet-dashboard.service`, world.device(unit));
-    assertStringIncludes((await world.live(control)).out, "the user fleet-dashboard");
+    assertStringIncludes((await world.live([...control, "--help-desk"])).out, "the user fleet-dashboard");
+    assertStringIncludes(await Deno.readTextFile(config), "helpdesk@fleet");
+    assertStringIncludes((await world.live(control)).out, "Nothing to change");
+    await world.live([...control, "--no-help-desk"]);
+    assert(!(await Deno.readTextFile(config)).includes("helpdesk@fleet"));
     assertEquals((await world.tree())["/etc/harmony-control/dashboard"], "2750 folder");
 
     await assertBackupOptions(world, control);

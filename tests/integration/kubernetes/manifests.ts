@@ -11,6 +11,8 @@ import { place } from "../../../contracts/resources/placement.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { taskRunSpec } from "../../../contracts/tasks/task_run.ts";
 import { KINDS } from "../../../fleet/kinds/registry.ts";
+import { mayChangeResources } from "../../../fleet/stores/kubernetes/access_review.ts";
+import { readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
 import { decodeManifest } from "../../../fleetctl/manifest/decode_manifest.ts";
 import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
 import {
@@ -314,9 +316,14 @@ test("the components install on either base, with the operator's image, security
 test("an editor cannot forge a status, and a viewer cannot write", async (server) => {
   const roles = { "fleet-editor": ["create", "update", "patch", "delete"], "fleet-viewer": [] };
   for (const [name, writes] of Object.entries(roles)) {
-    const binding = { metadata: { name }, roleRef: { kind: "Role", name }, subjects: [{ kind: "User", name }] };
+    const account = `as-${name}`;
+    await server.must("POST", `${CORE}/serviceaccounts`, { metadata: { name: account } });
+    const subjects = [{ kind: "User", name }, { kind: "ServiceAccount", name: account }];
+    const binding = { metadata: { name }, roleRef: { kind: "Role", name }, subjects };
     await server.must("POST", `${RBAC}/rolebindings`, binding);
     await untilStatus(server, 200, "GET", pathOf("Device"), undefined, { "impersonate-user": name });
     for (const kind of RESOURCE_KINDS) assertEquals(await allowedVerbs(server, name, kind), ["get", "list", ...writes]);
+    const kubeconfig = await server.writeKubeconfig(NAMESPACE, { token: await server.tokenOf(NAMESPACE, account) });
+    assertEquals(await mayChangeResources(await readKubeconfig([kubeconfig]), 60_000), writes.length > 0);
   }
 });
