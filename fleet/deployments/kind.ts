@@ -116,8 +116,16 @@ export function deploymentState(deployment: FleetDeployment) {
 export function deploymentProgress(deployment: FleetDeployment): Progress {
   const state = deploymentState(deployment);
   if (state === "Ready") return "done";
-  if (state === "Degraded") return deployment.status?.pending ? "unfinished" : "blocked";
+  if (state === "Degraded") return awaitsDevices(deployment) ? "unfinished" : "blocked";
   return ["NotAccepted", "NoTargets", "RemovalPending", "Paused", "Held"].includes(state) ? "blocked" : "unfinished";
+}
+
+/** Whether a device's result is still awaited. `waitForOffline: false` excuses devices that are offline or on hold. */
+function awaitsDevices(deployment: FleetDeployment): boolean {
+  const { pending = 0 } = deployment.status ?? {};
+  if (deployment.spec.waitForOffline !== false) return pending > 0;
+  const away = awaitedBy(deployment).filter(({ reason }) => ["Offline", "OffAsUsual", "OnHold"].includes(reason));
+  return pending > away.reduce((sum, { devices = 0 }) => sum + devices, 0);
 }
 
 const DEFAULT_SOAK = "three heartbeats";

@@ -136,6 +136,8 @@ export function releaseState(release: AgentRelease) {
 export function releaseProgress(release: AgentRelease): Progress {
   const state = releaseState(release);
   if (state === "Complete") return "done";
+  // With `waitForOffline: false`, a release stalls on its failures although offline devices have yet to try it.
+  if (state === "Waiting" && conditionOf(release, "Stalled")?.status === "True") return "blocked";
   // Do not report a release as blocked by a `Conflict` while it is also progressing. `Conflict` means that two releases
   // target a device with the same priority. After a user fixes that, the state stays until the operator has revisited
   // the affected devices.

@@ -10,7 +10,7 @@ import { resourceIdentity } from "../../../contracts/resources/resource_identity
 import { isTerminalRun } from "../../../contracts/tasks/task_run.ts";
 import { CONDITION_REASONS, conditionOf, CONDITIONS_OF_KIND } from "../../../fleet/resources/conditions.ts";
 import { targetsOfDeployment } from "../../../fleet/deployments/device_list.ts";
-import { applicationField, deploymentState } from "../../../fleet/deployments/kind.ts";
+import { applicationField, deploymentProgress, deploymentState } from "../../../fleet/deployments/kind.ts";
 import { withDetail } from "../../../fleet/display/format.ts";
 import { awaitedBy, waitingText } from "../../../fleet/display/waiting_text.ts";
 import { type FleetAccess, reportedValue } from "../../../fleet/ports/fleet_access.ts";
@@ -263,20 +263,19 @@ function failuresOf(resource: Resource | undefined): string | undefined {
 }
 
 /**
- * Whether all of a deployment's unready devices have rolled back to their previous containers. Waiting is then
+ * Whether a deployment waits only for devices that have rolled back to their previous containers. Waiting is then
  * pointless, because they do not retry for at least an hour. A release needs no such check, because its status says
- * `Stuck`.
+ * `Stalled`.
  */
 async function hasRolledBack(resource: Resource | undefined, fleet: FleetAccess): Promise<boolean> {
   if (resource?.kind !== "FleetDeployment" || deploymentState(resource) !== "Degraded") return false;
-  const { failed, pending } = resource.status ?? {};
+  if (deploymentProgress(resource) !== "blocked") return false;
   // Start with a cheap check. The deployment's status quotes one failed device, and if that device has not rolled back,
   // the answer is false. This avoids reading every device's report while devices are still retrying.
-  if (pending !== 0 || !isRolledBack(lastFailureOf(resource.status))) return false;
+  if (!isRolledBack(lastFailureOf(resource.status))) return false;
   const { found } = await fleet.deployments({ deploymentId: resourceIdentity(resource.metadata).uid });
-  const unready = targetsOfDeployment(resource, found, new Map()).filter(({ state }) => state !== "ready");
-  return unready.length === failed &&
-    unready.every(({ state, status }) => state === "failed" && isRolledBack(reportedValue(status)));
+  const failed = targetsOfDeployment(resource, found, new Map()).filter(({ state }) => state === "failed");
+  return failed.length === resource.status?.failed && failed.every(({ status }) => isRolledBack(reportedValue(status)));
 }
 
 async function printAdvice<K extends ResourceKind>(

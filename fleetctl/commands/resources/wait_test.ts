@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
 import type { Condition } from "../../../contracts/resources/resource.ts";
-import { offlineTargetsLeft } from "../../../fleet/resources/conditions.ts";
+import { offlineTargetsLeft, stalledCondition } from "../../../fleet/resources/conditions.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { addGoodRollout, heldRollout } from "../../../testing/fleetctl/troubled_fleet.ts";
@@ -127,12 +127,12 @@ const FAILURES = {
 };
 
 /** A deployment without canaries, with one device for each failure. The last failure is the latest. */
-async function failedOn(failures: readonly (keyof typeof FAILURES)[], changes = {}): Promise<MemoryFleet> {
+async function failedOn(failures: readonly (keyof typeof FAILURES)[], changes = {}, spec = {}): Promise<MemoryFleet> {
   const fleet = await MemoryFleet.open();
   const counts = { targets: failures.length, ready: 0, failed: failures.length, pending: 0 };
   const lastError = `d${failures.length}: ${FAILURES[failures.at(-1) ?? "pull"].error}`;
   const conditions = [...ready("False"), DEGRADED];
-  await fleet.deployment("web", {}, { ...counts, lastError, conditions, observedGeneration: 1, ...changes });
+  await fleet.deployment("web", spec, { ...counts, lastError, conditions, observedGeneration: 1, ...changes });
   const { podmanV0 } = (await fleet.store.get("FleetDeployment", "web"))?.spec ?? {};
   const common = { schema: 1, deploymentId: await fleet.uidOf("web"), name: "web", generation: 1 };
   for (const [index, failure] of failures.entries()) {
@@ -239,4 +239,34 @@ Deno.test("wait and status succeed without offline devices if the spec says so, 
       assertEquals([code, /\S+ has .* to come.*/.exec(err)?.[0]], expected, line);
     }
   }
+});
+
+async function waitAndStatusCodes(fleet: MemoryFleet, noun: string, name: string): Promise<number[]> {
+  const waited = await runLine(fleet, `wait ${noun}/${name} --for condition=Ready --timeout 0`);
+  const checked = await runLine(fleet, `${noun} status ${name}`);
+  return [waited.code, checked.code];
+}
+
+Deno.test("wait and status give up on a rolled-back deployment without offline devices if the spec says so", async () => {
+  const cases = [
+    [false, "Offline", 2, EXIT.blocked],
+    [false, "OffAsUsual", 2, EXIT.blocked],
+    [false, "OnHold", 2, EXIT.blocked],
+    [false, "Offline", 1, EXIT.unfinished],
+    [false, "Window", 2, EXIT.unfinished],
+    [true, "Offline", 2, EXIT.unfinished],
+  ] as const;
+  for (const [waitForOffline, reason, devices, code] of cases) {
+    const rollout = { ...heldRollout("WaveFailed"), hold: undefined, waitingFor: [{ reason, devices }] };
+    const fleet = await failedOn(["atStart"], { targets: 3, pending: 2, rollout }, { waitForOffline });
+    assertEquals(await waitAndStatusCodes(fleet, "deployment", "web"), [code, code], `${devices} ${reason}`);
+  }
+});
+
+Deno.test("wait and status give up on a stalled release that offline devices have yet to try", async () => {
+  const fleet = await MemoryFleet.open();
+  const stalled = { ...stalledCondition("DevicesFailed", "some failed"), lastTransitionTime: ago(0) };
+  const conditions = [...ready("False"), DEGRADED, stalled];
+  await fleet.release("agent", { waitForOffline: false }, { ...DONE, current: 0, rolledBack: 1, conditions });
+  assertEquals(await waitAndStatusCodes(fleet, "release", "agent"), [EXIT.blocked, EXIT.blocked]);
 });
