@@ -119,7 +119,7 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
   E_FETCH_LOGIN: [
     EXIT.refused,
     "to push, pass --registry-user with --registry-password-file, or --registry-auth-file",
-    "to inspect, allow anonymous pulls from the repository: devices pull without a login",
+    "for 'artifact inspect', allow anonymous pulls of the agent, which devices pull without a login",
   ],
 };
 

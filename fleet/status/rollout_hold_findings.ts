@@ -83,7 +83,9 @@ function causeHint(resource: StagedResource, view: FleetView): Hint | undefined 
     return hint`once the artifact host is back, ${rolloutAction("release", "retry", name)} tries again`;
   }
   const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid);
-  if (areDownloadsFailing(tally)) return hint`wait if the registry is down, because devices pull again by themselves`;
+  if (areDownloadsFailing(tally)) {
+    return hint`check the image and its login, or wait if the registry is down, because devices pull again by themselves`;
+  }
   const isAboutRemoval = resource.status?.valueChange?.action === "removed" && !hasSucceeded(resource.status.rollout);
   if (isAboutRemoval || !haveMostFailedWith(tally, (reason) => reason === "SecretMissing")) return undefined;
   const { allowedGroups, podmanV0 } = resource.spec;

@@ -178,7 +178,7 @@ Deno.test("failed downloads call for a retry of a release and for patience with 
     /; once .* 'fleetctl release retry agent' tries again; if the change is at fault, .*undo/,
   );
   const { findings } = await reportOn({ ...FAILED, rollout }, "ImageUnavailable");
-  assertEquals(findings.map(({ next }) => next.includes("wait if the registry is down")), [true, true]);
+  assertEquals(findings.map(({ next }) => next.includes("its login, or wait if the registry is down")), [true, true]);
 });
 
 for (const reason of ["DevicesSilent", "DevicesRestarting", "BrakeApplied"] as const) {

@@ -27,8 +27,13 @@ Examples:
   fleetctl exec -it device-1 web/nginx -- sh    open a shell`;
 
 type Container = Pick<ExecRequest, "container" | "deployment">;
+type RootCommand = Command & { rawArgs?: string[] };
 
-export function addExec(root: Command, runner: CommandRunner): void {
+export function addExec(root: RootCommand, runner: CommandRunner): void {
+  // If `--` is missing, the error must say so, and not blame the `-c` of `psql -c` as an unknown option.
+  root.hook("preSubcommand", (_, command) => {
+    if (command.name() === "exec" && !root.rawArgs?.includes("--")) command.allowUnknownOption();
+  });
   root.command("exec").description("run a command in a container on one device")
     .usage("[options] DEVICE DEPLOYMENT/CONTAINER -- COMMAND...")
     .argument("<device>", "device name", (name) => parseResourceName(root, "Device", name))
@@ -59,7 +64,7 @@ function parseContainer(root: Command, text: string): Container {
 }
 
 /** Checks the remote command. Without `--` before it, fleetctl would take the `-t` of `ls -t` for its own option. */
-function parseCommand(root: Command & { rawArgs?: string[] }, words: string[]): string[] {
+function parseCommand(root: RootCommand, words: string[]): string[] {
   if (root.rawArgs?.at(-words.length - 1) !== "--") root.error("put -- between the container and the command");
   return decodeArgument(root, () => remoteCommand(words, "command"));
 }

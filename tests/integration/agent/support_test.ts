@@ -99,6 +99,8 @@ Deno.test("exec and port-forward say in one line why they cannot work", async ()
   await fails("exec d web/app -- ls", 6, /read-only login/, READ_ONLY_USER);
   await fails("exec d web -- ls", 2, /such as web\/nginx/);
   await fails("exec d web/app ls -t", 2, /put -- between/);
+  await fails("exec d web/app psql -c select", 2, /put -- between/);
+  await fails("exec -u root d web/app -- ls", 2, /unknown option '-u'/);
   await fails(`exec d web/app -- ${"x".repeat(16_384)}`, 2, /at most 16384/);
   for (const ports of ["0", "65536", "65536:1", "1:", "a"]) await fails(`port-forward d ${ports}`, 2, /1 to 65535/);
   await fails(`port-forward d ${port}`, 1, /to take any free port/);

@@ -185,6 +185,6 @@ testWith(
       assertEquals(closed.verdict, "E_FETCH_LOGIN policy");
       const inspected = await world.fleetctl(["artifact", "inspect", reference]);
       assertEquals([inspected.code, inspected.out], [6, ""], inspected.err);
-      assertStringIncludes(inspected.err, "devices pull without a login");
+      assertStringIncludes(inspected.err, "the agent, which devices pull without a login");
     }),
 );
