@@ -10,6 +10,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadPlan } from "../../../fleet/tasks/plan.ts";
 import { connectAdminBus } from "../../../lib/bus/admin/admin_bus.ts";
+import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
@@ -41,6 +42,7 @@ async function plan(fleet: FleetCache): Promise<string> {
     store,
     groups: deviceSpecGroups,
     time: { nowMs: () => Date.now() },
+    clock: systemClock,
     bucket,
     log: silentLogger,
   };
