@@ -43,6 +43,32 @@ copy_files() {
   [ ! -e "$folder/files/DEBIAN" ] || die "cannot use $folder/files/DEBIAN: the build writes that folder itself"
   cp -RP -- "$folder/files/." "$tree"
   find "$tree" -type d -exec chmod 00755 {} +
+  check_text_files
+  check_apt_files
+}
+
+# Whether a file is text with CRLF line endings or a UTF-8 byte order mark, or is UTF-16.
+is_windows_text() { grep -IqP '\r$|^\xef\xbb\xbf' "$1" || [ "$(od -An -N2 -tx1 "$1")" = ' ff fe' ]; }
+
+is_script() { head -c 5 "$1" | grep -aq '#!'; }
+
+# Many programs misread a script or a setting that was saved on Windows. An application's data may be meant that way.
+check_text_files() {
+  find "$tree" -type f -printf '%P\n' | while IFS= read -r name; do
+    case $name in opt/* | srv/* | var/* | usr/share/*) is_script "$tree/$name" || continue ;; esac
+    ! is_windows_text "$tree/$name" ||
+      die "cannot use $folder/files/$name: it has CRLF line endings or a byte order mark; save it as plain UTF-8 with LF"
+  done
+}
+
+# A device whose apt cannot read its own settings installs nothing, not even the package that corrects them.
+check_apt_files() {
+  [ -d "$tree/etc/apt" ] || return 0
+  command -v apt-cache >/dev/null || die "cannot check $folder/files/etc/apt: apt-cache is missing; install the package apt"
+  printf 'Dir "%s";\n' "$tree" >"$work/apt.conf"
+  # The tree has no package lists, so apt would reject any default release.
+  problem=$(APT_CONFIG=$work/apt.conf apt-cache -o Dir::Cache="$work" -o APT::Default-Release= policy 2>&1) ||
+    die "apt cannot read $folder/files: $(printf '%s' "$problem" | sed -n "s,$tree/,,g; s/^E: //p" | head -n 1)"
 }
 
 # install.sh refuses to run during a system upgrade, so the package carries the installer's functions.

@@ -100,6 +100,23 @@ test("the example's grants work when saved on Windows, and a later version withd
   assertEquals(JSON.parse(space.read(`${CONFIG}/support.json`)), { exec: false, ports: [] });
 });
 
+test("binary files, an application's data and valid settings of apt arrive unchanged", async (space) => {
+  const files = {
+    "etc/apt/keyrings/vendor.gpg": "\0\r\n",
+    "etc/apt/apt.conf.d/50release": 'APT::Default-Release "bookworm";\n',
+    "srv/prices.csv": "tea,3\r\n",
+  };
+  for (const [path, text] of Object.entries(files)) space.write({ [`settings/files/${path}`]: text });
+  await space.install();
+  for (const [path, text] of Object.entries(files)) assertEquals(space.read(`device/${path}`), text);
+});
+
+test("the example's Replaces field works once its # is removed", async (space) => {
+  space.write({ "settings/control": space.read("settings/control").replace(/#(?= *Replaces)/, "") });
+  await space.install();
+  assertMatch(space.read("device/var/lib/dpkg/status"), /^Replaces: vendor-archive-keyring$/m);
+});
+
 test("a grant that cannot be applied fails neither dpkg nor the change of sources", async (space) => {
   space.write({
     "settings/grants": "--allow-exec",
@@ -171,6 +188,17 @@ test("the build refuses a mistake in one line, and publishes nothing", async (sp
     ["grants", "--allow-device modem", "settings/grants: --allow-device: must be a class"],
     ["grants", "--uninstall", "settings/grants: --uninstall is not --allow-device"],
     ["debian-13-devices", "till-*", `"till-*" must be a device's name`],
+    [
+      "files/etc/apt/sources.list",
+      `\ufeff${DEBIAN_12}`,
+      "files/etc/apt/sources.list: it has CRLF line endings or a byte",
+    ],
+    ["files/etc/default/till", "PORT=80\r\n", "files/etc/default/till: it has CRLF"],
+    ["files/opt/start till", "#!/bin/sh\r\n", "files/opt/start till: it has CRLF"],
+    ["files/etc/apt/sources.list.d/a.list", "deb http://mirror.example bookworm", "etc/apt/sources.list.d/a.list"],
+    ["files/etc/apt/sources.list.d/a.sources", "Types: deb\n", "etc/apt/sources.list.d/a.sources"],
+    ["files/etc/apt/apt.conf.d/50retries", 'Acquire::Retries "3"\n', "etc/apt/apt.conf.d/50retries"],
+    ["files/etc/apt/preferences.d/pin", "Pin: version *\n", "etc/apt/preferences.d/pin"],
     ["grants.txt", "", "cannot use settings/grants.txt"],
     ["control", "Depends: one two", "'Depends' field"],
   ] as const;
