@@ -19,6 +19,7 @@ import { DEFAULT_FOLDER } from "./plan.ts";
  * The subfolder of a backup that holds the copy of the control plane's folder. `install.sh --restore` expects it there.
  */
 const KEYS_FOLDER = "keys";
+const SUMS_FILE = `${KEYS_FOLDER}.sha256`;
 /** A key file takes up a whole disk block, and often has a folder of its own, which takes another. */
 const FILE_OVERHEAD_BYTES = 2 * 4_096;
 /** Ample room for the manifest, which has about 20 KiB. */
@@ -125,6 +126,22 @@ export async function saveKeys({ files }: Keys, backup: Folder): Promise<void> {
   }
   // Write checksums, so that the installer notices a missing or damaged file before a restore. Otherwise `nats init`
   // would silently generate a new key in place of a missing one.
-  const sums = files.map(({ bytes, name }) => `${createHash("sha256").update(bytes).digest("hex")}  ${name}\n`);
-  backup.write(`${KEYS_FOLDER}.sha256`, sums.join(""));
+  const sums = files.map(({ bytes, name }) => `${checksum(bytes)}  ${name}\n`);
+  backup.write(SUMS_FILE, sums.join(""));
+}
+
+/** Returns the first file of a backup's keys that is missing, unreadable or changed, or undefined if there is none. */
+export async function findDamagedKeyFile(backup: Folder): Promise<string | undefined> {
+  const sums = backup.read(SUMS_FILE);
+  if (!sums) return existsSync(join(backup.path, KEYS_FOLDER)) ? SUMS_FILE : undefined;
+  for (const [, sum, name = ""] of sums.matchAll(/^(\w+) {2}(.+)$/gm)) {
+    const file = join(KEYS_FOLDER, name);
+    const found = await Deno.readFile(join(backup.path, file)).then(checksum, () => undefined);
+    if (found !== sum) return file;
+  }
+  return undefined;
+}
+
+function checksum(bytes: Uint8Array): string {
+  return createHash("sha256").update(bytes).digest("hex");
 }

@@ -37,6 +37,7 @@ import {
   type RestoreOptions,
   STILL_CONNECTED,
 } from "../../nats/backup.ts";
+import { findDamagedKeyFile } from "../../nats/backup_keys.ts";
 import { expiryWarnings } from "../../nats/certificates.ts";
 import { type CheckedLogin, checkLogin, checkServer } from "../../nats/check_server.ts";
 import { CA_FILE, readPlan, savedSecrets, seedFile } from "../../nats/control_files.ts";
@@ -113,6 +114,9 @@ async function restoreCommand(
   terminal: Terminal,
 ): Promise<void> {
   const warn = (text: string) => note(terminal, `warning: ${text}`);
+  // This server has its own keys, so damaged keys must not keep it from getting its data back.
+  const damaged = await findDamagedKeyFile(folder);
+  if (damaged !== undefined) await warn(`${damaged} is missing or damaged, so this backup cannot set up a new server`);
   if (options.dryRun || willAsk(options, terminal)) {
     const effect = await restoreEffect(core, folder, options);
     // A connected operator or other watcher blocks a restore. Check first, so that the user does not confirm in vain.

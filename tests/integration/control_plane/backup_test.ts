@@ -90,6 +90,14 @@ Deno.test("a damaged backup changes nothing, and an unfinished restore cannot be
   const before = await contents(bus);
   await succeeds(`${nats} backup ${folder}`);
   await fails(`${nats} backup ${folder}`, 2, "not empty");
+  const warnings = async () => (await fleetctl(`${nats} restore ${folder} --replace --dry-run`)).err;
+  assertEquals((await warnings()).match(/.*damaged.*/), null);
+  for (const file of ["keys/ca/key.pem", "keys.sha256"]) {
+    for (const damage of [Deno.truncate, Deno.remove]) {
+      await damage(`${folder}/${file}`);
+      assertStringIncludes(await warnings(), `${file} is missing or damaged`);
+    }
+  }
   await Deno.truncate(`${folder}/task-plan.tar.s2`, 100);
   await fails(`${nats} restore ${folder} --replace`, 2, "task-plan.tar.s2: it does not match its checksum");
   await Deno.remove(`${folder}/task-plan.tar.s2`);
