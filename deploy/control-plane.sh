@@ -66,13 +66,19 @@ control_install() {
   if [ "$backup_dir" = none ]; then remove_backup_timer; else put_backup_timer; fi
   if [ "$changes" = 0 ]; then say 'Nothing to change'; else say "$changes changes"; fi
   note_backups
-  [ -z "$operator_off" ] || say "Note: fleet-operator is $operator_off on this server, and stays so; the fleet needs an operator elsewhere"
+  [ -z "$operator_off" ] || note_operator_off
   [ -z "$join_group" ] || [ "$dry" = no ] || write_join_file
   if may_start; then wait_for_control_plane; fi
   record_last_backup
   may_start || return 0
   [ -z "$restore_from" ] || note_restore
   [ -z "$join_group" ] || write_join_file
+}
+
+note_operator_off() {
+  remedy="'systemctl enable --now fleet-operator'"
+  [ "$operator_off" = disabled ] || remedy="'systemctl unmask fleet-operator' and this installer again"
+  say "Note: fleet-operator is $operator_off on this server, and stays so; unless an operator runs elsewhere, run $remedy"
 }
 
 # Sets services, and sets operator_off to "masked" or "disabled" if someone has turned this server's operator off.

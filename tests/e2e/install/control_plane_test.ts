@@ -178,16 +178,18 @@ async function assertOperatorStaysOff(world: InstallSandbox, install: readonly s
     for (const name of ["nats", "operator"]) await world.tell(`fleet-${name}.service.active`, "inactive");
     const { code, err, out } = await world.live(install);
     assertEquals(code, 0, err);
-    const said = /fleet-operator is (\w+) on this server/.exec(out)?.[1];
+    const said = /fleet-operator is (\w+) on this server.*'systemctl (\w+)/.exec(out)?.slice(1);
     return [said, await world.unitState("fleet-operator"), link in await world.tree()];
   };
   assertEquals(await stopAndInstall(), [undefined, "active", true]);
   await Deno.remove(world.device(link));
-  assertEquals(await stopAndInstall(), ["disabled", "inactive", false]);
+  assertEquals(await stopAndInstall(), [["disabled", "enable"], "inactive", false]);
   await Deno.remove(world.device(unit));
   await Deno.symlink("/dev/null", world.device(unit));
-  assertEquals(await stopAndInstall(), ["masked", "inactive", false]);
+  assertEquals(await stopAndInstall(), [["masked", "unmask"], "inactive", false]);
   assertEquals((await world.tree())[unit], "-> /dev/null");
+  await Deno.remove(world.device(unit));
+  assertEquals(await stopAndInstall(), [undefined, "active", true]);
 }
 
 // The lab's scenarios `production-guide-*`, `control-plane` and `lost-server` start the services.
