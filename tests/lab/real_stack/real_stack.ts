@@ -95,6 +95,6 @@ export class RealStack implements AsyncDisposable {
 }
 
 /** Waits for a condition of the stack's deployment, as a pipeline does. */
-export async function untilStackIs(fleetctl: Fleetctl, condition: "Ready" | "Held"): Promise<void> {
+export async function untilStackIs(fleetctl: Fleetctl, condition: "Ready" | "Held" | "Degraded"): Promise<void> {
   await fleetctl("wait", `deployment/${STACK_NAME}`, "--for", `condition=${condition}`, "--timeout", "300");
 }

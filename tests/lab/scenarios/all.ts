@@ -32,6 +32,7 @@ import { POWER_CUTS } from "./power_cuts.ts";
 import { CONTROL_PLANE } from "./control_plane.ts";
 import { PRODUCTION_GUIDES } from "./production_guide.ts";
 import { BEHIND_A_PROXY } from "./proxy.ts";
+import { REAL_STACK } from "./real_stack.ts";
 import { REBOOTS } from "./reboots.ts";
 import { RECOVERY } from "./recovery.ts";
 import { REPORTED_FIELDS } from "./reported_fields.ts";
@@ -84,6 +85,7 @@ export const SCENARIOS: readonly Scenario[] = [
   STABLE_ADDRESSES,
   DOWNGRADED_ADDRESSES,
   COMPOSE_STACK,
+  REAL_STACK,
   SUPPORT,
   ...REBOOTS,
   ...RECOVERY,
