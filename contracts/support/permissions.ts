@@ -23,7 +23,7 @@ export function supportRefusal(
   { exec, port }: { readonly exec?: unknown; readonly port?: number },
 ): string | null {
   if (allowed.problem !== undefined) return `root on the device must correct ${allowed.problem}`;
-  const advice = "the device does not allow it; as root on the device, run: install.sh";
+  const advice = "the device does not allow it; use a settings package or, as root on the device, run: install.sh";
   if (exec !== undefined && !allowed.exec) return `${advice} --allow-exec`;
   if (port !== undefined && !allowed.ports.includes(port)) return `${advice} --allow-port ${port}`;
   return null;
