@@ -15,6 +15,7 @@
 import { Buffer } from "node:buffer";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { OCI_MANIFEST_TYPE, type OciDescriptor } from "../../../contracts/releases/oci_artifact.ts";
+import { Mutex } from "../../../lib/mutex.ts";
 import { type Rebuild, rebuildLayer } from "../../../lib/oci/delta/apply.ts";
 import { type ImageManifest, uncompressedLayer } from "../../../lib/oci/image_manifest.ts";
 import type { StoredLayer } from "../disk/podman_storage.ts";
@@ -91,6 +92,7 @@ export class CarrierRegistry implements AsyncDisposable {
   readonly #closing = new AbortController();
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
   readonly #refused = new Set<string>();
+  readonly #rebuilding = new Mutex();
 
   constructor(carrier: Carrier, files: LayerFiles) {
     this.#carrier = carrier;
@@ -127,13 +129,22 @@ export class CarrierRegistry implements AsyncDisposable {
   async #open({ digest }: OciDescriptor): Promise<ReadableStream<Uint8Array> | undefined> {
     const source = this.#files.sources.get(digest);
     if (source === undefined) return undefined;
-    if (typeof source !== "string") return ReadableStream.from(rebuildLayer(source, this.#closing.signal));
+    if (typeof source !== "string") return this.#rebuild(source);
     const file = await Deno.open(source).catch(() => undefined);
     // An image can contain the same layer several times, and Podman may request the file for each occurrence.
     const isShared = this.#carrier.manifest.layers.filter((layer) => layer.digest === digest).length > 1;
     // Deleting the open file is safe. Linux frees its space only when it is closed, after the last byte has been sent.
     if (this.#files.areGivenAway && !isShared) await Deno.remove(source).catch(() => {});
     return file?.readable;
+  }
+
+  /** Streams a rebuilt layer. Podman asks for up to six layers at once, but rebuilds take turns to save memory. */
+  #rebuild(rebuild: Rebuild): ReadableStream<Uint8Array> {
+    const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
+    const send = () => ReadableStream.from(rebuildLayer(rebuild, this.#closing.signal)).pipeTo(writable);
+    // A failed rebuild breaks off the response, so Podman reports the failure.
+    this.#rebuilding.runExclusive(send).catch(() => {});
+    return readable;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

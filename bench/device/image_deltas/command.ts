@@ -19,9 +19,10 @@ import { RealRegistry } from "../../../testing/servers/podman/real_registry.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { type Readings, renderColumns } from "../../fleet/report.ts";
 import { forgetPeak, parseProcessMemory } from "../../measure/process_memory.ts";
-import { type LayerPair, SAMPLE_NAMES, samplePair } from "./sample_layers.ts";
+import { type LayerPair, SAMPLE_NAMES, type SampleName, samplePairs } from "./sample_layers.ts";
 
 const KIB = 1_024;
+const ONLY_FOR_MEMORY: readonly SampleName[] = ["large", "six-layers"];
 const WAIT_MS = 20 * 60_000;
 /** Each script prints what a device would download to get from the archive `$0` to the archive `$1`. */
 const RIVALS = {
@@ -85,20 +86,23 @@ async function publish(registry: RealRegistry, image: string, folder: string) {
   return { deltaKib: updates[0].deltaBytes / KIB, peakMib: peakKib / KIB, cpuSeconds };
 }
 
-async function measure(pair: LayerPair, hasRivals: boolean): Promise<Readings> {
+async function measure(sample: SampleName): Promise<Readings> {
+  const pairs = await samplePairs(sample);
+  const layers = (side: keyof LayerPair) => Promise.all(pairs.map((pair) => Deno.readFile(pair[side])));
   await using undo = new AsyncDisposableStack();
   const podman = undo.adopt(await PodmanService.start(), (service) => service.close());
   const registry = undo.use(await RealRegistry.start(`${podman.directory}/r`));
   await podman.writeUserFile(`certs.d/${registry.host}/ca.crt`, registry.caCert);
   await podman.writeUserFile("auth.json", registry.authFile);
   await podman.writeUserFile("policy.json", JSON.stringify({ default: [{ type: "insecureAcceptAnything" }] }));
-  const old = await registry.push("app:1", [podman.layer, await Deno.readFile(pair.oldTar)]);
-  const { reference } = await registry.push("app:2", [podman.layer, await Deno.readFile(pair.newTar)]);
+  const old = await registry.push("app:1", [podman.layer, ...await layers("oldTar")]);
+  const { reference } = await registry.push("app:2", [podman.layer, ...await layers("newTar")]);
   await podman.podman("pull", old.reference);
   const plain = await update(podman, registry, reference);
   const published = await publish(registry, reference, podman.directory);
   const ours = await update(podman, registry, reference);
-  const rival = (name: keyof typeof RIVALS) => hasRivals ? rivalKib(name, pair) : NaN;
+  const [compared] = ONLY_FOR_MEMORY.includes(sample) ? [] : pairs;
+  const rival = (name: keyof typeof RIVALS) => compared ? rivalKib(name, compared) : NaN;
   // The test registry compresses less than image builders do, so the plain layer is measured with gzip's default.
   const plainKib = await rival("gzip");
   return {
@@ -126,7 +130,7 @@ export async function benchImageDeltas(names: readonly string[], write: (text: s
   const columns: Record<string, Readings> = {};
   for (const name of samples) {
     write(`measuring ${name}\n`);
-    columns[name] = await measure(await samplePair(name), name !== "large");
+    columns[name] = await measure(name);
   }
   write(renderColumns("image update", columns));
   return 0;

@@ -5,6 +5,7 @@
  * @module
  */
 import { existsSync } from "node:fs";
+import { readdir } from "node:fs/promises";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
@@ -58,13 +59,19 @@ build() { seq 120000000 | sed "$2" | head -c 1G >data; tar --owner=0 --group=0 -
 build old.tar ''
 build new.tar '0~1000s/0/x/'`;
 
-/** Each script writes `old.tar` and `new.tar`. Go compresses its debug data, which hides what two builds share. */
+/** Six layers of 32 MiB, which Podman asks for at the same time. They too serve only to measure memory. */
+const SIX_LAYERS = `
+build() { seq 5000000 | sed "$2" | head -c 32M >$name; tar --owner=0 --group=0 -cf "$1-$name.tar" $name; }
+for name in a b c d e f; do build old ''; build new '0~50s/0/x/'; done`;
+
+/** Each script writes `old*.tar` and `new*.tar`. Go compresses its debug data, which hides what two builds share. */
 const SCRIPTS = {
   "debian": DEBIAN,
   "node": NODE,
   "go": `flags="-s -w"${GO}`,
   "go-debug": `flags=${GO}`,
   "large": LARGE,
+  "six-layers": SIX_LAYERS,
 };
 
 export type SampleName = keyof typeof SCRIPTS;
@@ -76,12 +83,14 @@ export interface LayerPair {
   readonly newTar: string;
 }
 
-export async function samplePair(name: SampleName): Promise<LayerPair> {
+/** Returns a pair for each layer that the update changes. */
+export async function samplePairs(name: SampleName): Promise<LayerPair[]> {
   const kept = `${REPOSITORY_ROOT}/.tools/image-deltas/${name}`;
   if (!existsSync(kept)) {
     await using folder = await tempFolder();
-    const keep = 'mkdir -p "$0.part"; mv old.tar new.tar "$0.part"; mv "$0.part" "$0"';
+    const keep = 'mkdir -p "$0.part"; mv *.tar "$0.part"; mv "$0.part" "$0"';
     await runProgram("sh", ["-ec", `${SCRIPTS[name]}\n${keep}`, kept], { cwd: folder.dir });
   }
-  return { oldTar: `${kept}/old.tar`, newTar: `${kept}/new.tar` };
+  const olds = (await readdir(kept)).filter((file) => file.startsWith("old")).sort();
+  return olds.map((old) => ({ oldTar: `${kept}/${old}`, newTar: `${kept}/${old.replace("old", "new")}` }));
 }

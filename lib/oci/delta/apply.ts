@@ -7,6 +7,7 @@
 import { Buffer } from "node:buffer";
 import { createReadStream } from "node:fs";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { EventLoopSlice } from "../../async.ts";
 import { systemClock } from "../../deadline.ts";
 import { Sha256Stream } from "../../durable/sha256_stream.ts";
 import { collectYoungGarbage } from "../../memory_trim.ts";
@@ -61,11 +62,12 @@ export async function verifyRebuild(rebuild: Rebuild, signal: AbortSignal): Prom
 async function* runOperations(rebuild: Rebuild, signal: AbortSignal): AsyncGenerator<Uint8Array> {
   await using input = new DeltaInput(rebuild.deltaPath);
   using old = new OldFiles(rebuild.oldFolder);
+  const output = new Uint8Array(CHUNK_BYTES);
   const addends = new Uint8Array(CHUNK_BYTES);
   let writing: Writing = { operation: OPERATION.data, leftBytes: 0 };
-  let pausedAtMs = systemClock.monotonicMs();
+  const slice = new EventLoopSlice(BUSY_MAX_MS, systemClock);
   for (let offset = 0; offset < rebuild.archiveBytes; offset += CHUNK_BYTES) {
-    const chunk = new Uint8Array(Math.min(CHUNK_BYTES, rebuild.archiveBytes - offset));
+    const chunk = output.subarray(0, rebuild.archiveBytes - offset);
     for (let filled = 0; filled < chunk.length;) {
       if (writing.leftBytes === 0) writing = await nextWriting(input, old);
       const piece = chunk.subarray(filled, filled + writing.leftBytes);
@@ -74,11 +76,12 @@ async function* runOperations(rebuild: Rebuild, signal: AbortSignal): AsyncGener
       if (writing.operation === OPERATION.add) addTo(piece, await input.fill(addends.subarray(0, piece.length)));
       filled += piece.length;
       writing.leftBytes -= piece.length;
-      if (systemClock.monotonicMs() - pausedAtMs < BUSY_MAX_MS) continue;
-      await systemClock.sleep(1, signal);
-      pausedAtMs = systemClock.monotonicMs();
+      if (!slice.isOver) continue;
+      await slice.renew();
+      signal.throwIfAborted();
     }
-    yield chunk;
+    // A copy that is made last dies young, so that a minor garbage collection frees it.
+    yield chunk.slice();
   }
   if (writing.leftBytes > 0 || await input.hasMore()) {
     throw deltaError(`it goes on after the layer's ${rebuild.archiveBytes} bytes`);

@@ -119,6 +119,16 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     assertEquals(await world.engine.imageId(world.image("4")), id);
   },
 
+  async "more layers than Podman asks for at once are all rebuilt"(world) {
+    const files = await Promise.all([..."abcdefg"].map((name) => evolvingLayers(name, 2, CHANGE_BYTES, 1)));
+    for (const index of [0, 1]) {
+      await world.registry.push(`${world.repository}:${index + 1}`, files.flatMap((layers) => layers[index] ?? []));
+    }
+    await world.publish("2", "1");
+    await world.pull("1");
+    await world.pullFor("2", 0, "with deltas");
+  },
+
   async "a delta resumes after an outage, a restart and a retry"(world) {
     const { registry } = world;
     await world.prepare();
