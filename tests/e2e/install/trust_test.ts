@@ -60,7 +60,7 @@ for (const shell of ["dash", "bash"]) {
       await Deno.writeTextFile(join(release, shell), text);
       const options = ["--root", world.root, ...firstInstall(world, release).slice(2)];
       const run = async (args: readonly string[], stdin = "") => {
-        const { code, err } = await tryProgram(shell, args, { cwd: release, stdin });
+        const { code, err } = await tryProgram(shell, args, { cwd: release, stdin, env: { FAKE_STATE: world.state } });
         return [code, err];
       };
       const refused = [64, "install.sh: --from is required when install.sh is piped; see install.sh --help\n"];
