@@ -10,7 +10,7 @@ import type { LabSystem } from "./lab_image.ts";
 import { removeRunFolder } from "./run_folder.ts";
 
 /** A release is built before the first device boots. */
-const BUSY_TIMEOUT_MS = 120_000;
+const BUSY_TIMEOUT_MS = 600_000;
 
 /** Command lines of the processes that know a folder, from their arguments or their environment. */
 async function processesOf(directory: string): Promise<string[]> {
@@ -83,6 +83,7 @@ export async function assertInterruptible({ args, image, until }: InterruptedRun
     }, BUSY_TIMEOUT_MS);
   } finally {
     if (!hasEnded) child.kill("SIGTERM");
+    await ended;
   }
   assertEquals((await ended).code, 128 + 15);
   assertEquals((await processesOf(cache)).filter((command) => command.includes("deno test")), []);
