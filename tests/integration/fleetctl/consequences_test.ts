@@ -141,8 +141,9 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   "schedule suspend": { harmless: "nightly" },
   "schedule resume": { harmless: "nightly" },
   "schedule history": "reads",
-  // It writes only to a registry.
+  // These two write only to a registry.
   "artifact push": "reads",
+  "image push-deltas": "reads",
   "artifact inspect": "reads",
 
   "nats init": [
