@@ -199,7 +199,8 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const engine = new PodmanEngine(socket, { downloads: { ...downloads, clock } });
     const image = registry.add("limited", await world.noise(0));
     const pull = () => engine.pull(image, AbortSignal.timeout(60_000));
-    const reads = () => registry.requests.filter((request) => request.includes("/limited/manifests/")).length;
+    // The agent asks for deltas with HEAD, which a registry does not count as a pull.
+    const reads = () => registry.requests.filter((request) => /^GET .*\/limited\/manifests\//.test(request)).length;
     registry.intercept = ({ headers, url }) => {
       if (!url.includes("/manifests/") || reads() === 1) return undefined;
       const errors = [{ code: "TOOMANYREQUESTS", message: "wait" }];
