@@ -9,9 +9,13 @@ import { described } from "../core/schema.ts";
 
 /** The periods of downtime that followed each other within 15 minutes, up to the latest recovery. */
 export type LastOutage = {
+  /** When the first period began. */
   readonly from: string;
+  /** When the last period ended. */
   readonly until: string;
+  /** The number of periods. */
   readonly periods: number;
+  /** The total length of the periods, in ms. */
   readonly downMs: number;
 };
 

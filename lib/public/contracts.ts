@@ -492,6 +492,7 @@ export {
   storedMetadata,
   type StoredResource,
 } from "../../contracts/resources/resource.ts";
+export type { LastOutage } from "../../contracts/resources/last_outage.ts";
 export {
   type Canary,
   type Cohort,

@@ -25,6 +25,7 @@ const ADDED_EXPORTS: readonly string[] = [
   "anyTaskScheduleSpec",
   "DeploymentBaseline",
   "deploymentBaseline",
+  "LastOutage",
 ];
 
 Deno.test("the generated documentation opens with the essential names, and leaves out the deprecated ones", async () => {
