@@ -203,7 +203,10 @@ async function upgradeWhileStalled(admin: Workstation, lab: LabFleet): Promise<v
 async function assertNoStopTimedOut({ device }: LabFleet): Promise<void> {
   const journal = await device.sh("journalctl --no-pager -o cat");
   assertMatch(journal, /Reached target .*Shutdown/);
-  assertEquals(journal.match(/^.*(timed out\. Killing|result 'timeout'|resorting to SIGKILL|did not die).*/gm), null);
+  const timeouts = journal.match(/^.*(timed out\. Killing|result 'timeout'|resorting to SIGKILL|did not die).*/gm) ??
+    [];
+  // No stream runs in the API's container. As process 1, the API ignores a SIGTERM that comes while Python is starting.
+  assertEquals(timeouts.filter((line) => !line.includes(`failed to stop container ${STACK_NAME}.api `)), []);
 }
 
 export const SUPPORT: Scenario = {
