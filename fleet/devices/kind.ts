@@ -208,16 +208,19 @@ function clearLoginWarnings(devices: readonly Device[]): string[] {
 
 async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Promise<Description> {
   const { name } = stored.metadata;
-  const [heard, heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades] = await Promise.all([
-    fleet.heartbeatTimes([name]),
-    fleet.heartbeat(name),
-    fleet.upgradeStatus(name),
-    fleet.upgradeIntent(name),
-    fleet.deployments({ deviceId: name }),
-    fleet.systemUpgrades(name),
-  ]);
-  const [restarts, history] = await Promise.all([fleet.restarts({ deviceId: name }), fleet.deviceHistory(name)]);
-  const support = reportedValue(await fleet.info(name))?.support;
+  const [heard, heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades, restarts, history, info] =
+    await Promise.all([
+      fleet.heartbeatTimes([name]),
+      fleet.heartbeat(name),
+      fleet.upgradeStatus(name),
+      fleet.upgradeIntent(name),
+      fleet.deployments({ deviceId: name }),
+      fleet.systemUpgrades(name),
+      fleet.restarts({ deviceId: name }),
+      fleet.deviceHistory(name),
+      fleet.info(name),
+    ]);
+  const support = reportedValue(info)?.support;
   const device = withCurrentLiveness(stored, heard.found.get(name), nowMs);
   const reports = { heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades };
   const recentChanges = device.status && isSilent(device.status)
