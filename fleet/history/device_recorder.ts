@@ -10,6 +10,7 @@ import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { Mutex } from "../../lib/mutex.ts";
 import type { DeviceChange, FleetAccess } from "../ports/fleet_access.ts";
 import type { ResourceOf, ResourceStore } from "../ports/resource_store.ts";
+import { isUnknownOutcome } from "../ports/unknown_outcome.ts";
 import { aroundWrites, type Written } from "./changes.ts";
 import { deviceEvents, type DeviceSettings } from "./device_events.ts";
 
@@ -118,8 +119,4 @@ export class DeviceRecorder {
     const isBatching = this.#changeCount > UNBATCHED_MAX || this.#hasFailed;
     if (!isBatching || this.#isFinished) await this.#flush();
   }
-}
-
-function isUnknownOutcome(error: unknown): boolean {
-  return isFleetError(error, "E_BUS_UNKNOWN_OUTCOME") || isFleetError(error, "E_STORE_UNKNOWN_OUTCOME");
 }

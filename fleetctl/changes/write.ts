@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import {
   CONFLICT_RETRIES_MAX,
@@ -12,6 +11,7 @@ import {
   type SpecMembers,
 } from "../../fleet/ports/resource_store.ts";
 import { getOrSalvage, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
+import { isUnknownOutcome } from "../../fleet/ports/unknown_outcome.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { type ApplyResult, conflictError, planApply } from "./plan.ts";
 
@@ -20,7 +20,7 @@ export async function writeOnce<T>(write: () => Promise<T>): Promise<T | "unknow
   try {
     return await write();
   } catch (error) {
-    if (isFleetError(error, "E_BUS_UNKNOWN_OUTCOME") || isFleetError(error, "E_STORE_UNKNOWN_OUTCOME")) {
+    if (isUnknownOutcome(error)) {
       return "unknown";
     }
     throw error;
