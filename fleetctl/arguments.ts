@@ -16,8 +16,6 @@ import { shell } from "../lib/shell_command.ts";
 import { JSONPATH, jsonPrinter, OUTPUT_FORMATS, type OutputFormat } from "./render/output.ts";
 import { parseSpanSeconds } from "../lib/time_span.ts";
 
-export { parseSpanSeconds };
-
 /** Largest value of `fleetctl --timeout`, in s: an hour. */
 const COMMAND_TIMEOUT_MAX_S = 3_600;
 const HOST_NAME_REGEXP = /^\w[\w.-]{0,252}$/;

@@ -16,7 +16,15 @@ import {
 } from "../../contracts/updater/system_upgrade.ts";
 import { entryState, foundReport } from "../deployments/reports.ts";
 import { deploymentStatusColumns } from "../deployments/kind.ts";
-import { type Block, type CellValue, type Field, section, tableBlock, toned } from "../display/blocks.ts";
+import {
+  type Block,
+  type CellValue,
+  type Field,
+  section,
+  tableBlock,
+  toned,
+  unlistedBlock,
+} from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
 import { logsAction } from "../display/suggestions.ts";
 import {
@@ -118,8 +126,7 @@ function systemUpgradeBlocks({ device, systemUpgrades: { found: tasks, problem }
     { title: "PACKAGES", cuttable: true, cell: ({ status }) => packagesText(reportedValue(status)?.summary) },
     { title: "KERNEL", cuttable: true, cell: ({ status }) => kernelText(reportedValue(status)?.summary) },
   ]);
-  const hidden = others.length - SYSTEM_UPGRADES_LISTED_MAX;
-  const more = { lines: hidden > 0 ? [`and ${hidden} more; -o json lists them all`] : [] };
+  const more = unlistedBlock(others, SYSTEM_UPGRADES_LISTED_MAX);
   if (main?.status.kind !== "value") return [table, more];
   const status = main.status.value;
   return [

@@ -111,6 +111,12 @@ export function section(title: string, ...blocks: Block[]): Block {
   return { title, blocks };
 }
 
+/** The line below a table that lists only the first `listedMax` rows. It is empty if the table has them all. */
+export function unlistedBlock(rows: readonly unknown[], listedMax: number): Block {
+  const hidden = rows.length - listedMax;
+  return { lines: hidden > 0 ? [`and ${hidden} more; -o json lists them all`] : [] };
+}
+
 export function tableBlock<Row>(rows: readonly Row[], all: readonly Column<Row>[]): Block {
   const columns = filledColumns(all, rows);
   return {

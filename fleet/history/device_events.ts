@@ -14,12 +14,12 @@ import {
 import { HISTORY_SCHEMA } from "../../contracts/history/history_records.ts";
 import { type Device, DEVICE_ID_LABEL, type DeviceSpec } from "../../contracts/membership/device_resource.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
-import { type Block, section, tableBlock } from "../display/blocks.ts";
+import { type Block, section, tableBlock, unlistedBlock } from "../display/blocks.ts";
 import { instantWithAge, joined, withDetail } from "../display/format.ts";
 import type { DeviceChange, DeviceHistoryEntry, DeviceHistoryStamp } from "../ports/fleet_access.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { fitsHistory } from "./changes.ts";
-import { authorText, LISTED_MAX, unlistedBlock } from "./restarts.ts";
+import { authorText, LISTED_MAX } from "./restarts.ts";
 
 /** The parts of a device that people change. */
 export type DeviceSettings = Pick<Device, "metadata" | "spec">;
@@ -126,5 +126,5 @@ export function deviceHistorySection(entries: readonly DeviceHistoryEntry[], now
     { title: "ACTION", cell: ({ action }) => action },
     { title: "DETAIL", cuttable: true, cell: ({ detail }) => detail },
   ]);
-  return section("History", table, unlistedBlock(entries));
+  return section("History", table, unlistedBlock(entries, LISTED_MAX));
 }

@@ -4,7 +4,7 @@
  * @module
  */
 import type { RestartRecord, RestartTarget } from "../../contracts/history/restart.ts";
-import { type Block, section, tableBlock, toned } from "../display/blocks.ts";
+import { type Block, section, tableBlock, toned, unlistedBlock } from "../display/blocks.ts";
 import { instantWithAge, withDetail } from "../display/format.ts";
 
 /** The maximum number of restarts, or of other entries, that `fleetctl describe` lists. Its JSON output has them all. */
@@ -43,11 +43,5 @@ export function restartsSection(records: readonly RestartRecord[], nowMs: number
       cell: ({ message, outcome }) => toned(withDetail(outcome, message), OUTCOME_TONES[outcome]),
     },
   ]);
-  return section("Requested restarts", table, unlistedBlock(records));
-}
-
-/** Says how many records are beyond {@link LISTED_MAX}, if there are any. */
-export function unlistedBlock(records: readonly unknown[]): Block {
-  const hidden = records.length - LISTED_MAX;
-  return { lines: hidden > 0 ? [`and ${hidden} more; -o json lists them all`] : [] };
+  return section("Requested restarts", table, unlistedBlock(records, LISTED_MAX));
 }

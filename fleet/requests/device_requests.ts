@@ -17,7 +17,7 @@ import { getHeartbeat } from "../access/heartbeat_copies.ts";
 import { staleAtMs } from "../liveness/liveness.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
-import { measureClockSkewMs } from "../../lib/bus/client/nats_bus.ts";
+import { readBrokerTimeMs } from "../../lib/bus/client/nats_bus.ts";
 import { ReadOnlyError, readOnlyUser } from "../../lib/bus/read_only.ts";
 import { FLEET_ACCOUNT } from "../logins/callout_settings.ts";
 import { type HelpDeskLink, requestAsHelpDesk } from "./help_desk_login.ts";
@@ -109,9 +109,8 @@ export class DeviceRequests {
     throw this.error("E_DEVICE_OFFLINE", ifOffline === undefined ? problem : `${problem}; ${ifOffline}`);
   }
 
-  async brokerNowMs(): Promise<number> {
-    const skewMs = await measureClockSkewMs(this.#core) ?? 0;
-    return Date.now() - skewMs;
+  brokerNowMs(): Promise<number> {
+    return readBrokerTimeMs(this.#core);
   }
 
   async #carriesAnswers(): Promise<boolean> {

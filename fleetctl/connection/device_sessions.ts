@@ -9,7 +9,7 @@ import { instantAt } from "../../contracts/core/formats.ts";
 import type { ChangeAuthor } from "../../contracts/history/history_records.ts";
 import { storeDeviceChanges } from "../../fleet/history/device_events.ts";
 import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
-import { measureClockSkewMs } from "../../lib/bus/client/nats_bus.ts";
+import { readBrokerTimeMs } from "../../lib/bus/client/nats_bus.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { note, type Terminal } from "../render/terminal.ts";
 
@@ -29,8 +29,8 @@ export async function recordSession(
     ? { action: "PortForward", detail: `port ${target.port}` }
     : { action: "Exec", detail: `${target.deployment}/${target.container}` };
   try {
-    const skewMs = await measureClockSkewMs(core) ?? 0;
-    const stamp = { at: instantAt(Date.now() - skewMs), author };
+    const nowMs = await readBrokerTimeMs(core);
+    const stamp = { at: instantAt(nowMs), author };
     await storeDeviceChanges(new NatsBucket(core, BUCKETS.taskHistory), stamp, [{ deviceId, events: [event] }]);
   } catch (error) {
     if (!isFleetError(error)) throw error;

@@ -39,14 +39,8 @@ import { certificatesIn } from "../../../lib/http/trusted_authorities.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { inputError } from "../../../lib/program.ts";
 import { shell } from "../../../lib/shell_command.ts";
-import {
-  collect,
-  decodeArgument,
-  outputOption,
-  type OutputOptions,
-  parseSelector,
-  parseSpanSeconds,
-} from "../../arguments.ts";
+import { parseSpanSeconds } from "../../../lib/time_span.ts";
+import { collect, decodeArgument, outputOption, type OutputOptions, parseSelector } from "../../arguments.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
 import { unusedGroupWarnings } from "../../changes/unused_groups.ts";
 import { EXIT } from "../../errors.ts";

@@ -19,7 +19,8 @@ import {
 import { isUnpatchedSince } from "../../../fleet/devices/patching.ts";
 import { deviceSearch, imageUsers } from "../../../fleet/devices/search.ts";
 import { counted, toKebabCase } from "../../../fleet/display/format.ts";
-import { collectGroups, decodeArgument, parseSpanSeconds } from "../../arguments.ts";
+import { parseSpanSeconds } from "../../../lib/time_span.ts";
+import { collectGroups, decodeArgument } from "../../arguments.ts";
 import { note, withProgress } from "../../render/terminal.ts";
 import type { CommandContext } from "../../runner.ts";
 

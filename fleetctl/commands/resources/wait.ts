@@ -21,10 +21,10 @@ import type { ResourceOf } from "../../../fleet/ports/resource_store.ts";
 import { isRolledBack, lastFailureOf } from "../../../fleet/deployments/rolled_back.ts";
 import { type ResourceEvent, watchResources } from "../../../fleet/stores/store_source.ts";
 import { onAbort } from "../../../lib/async.ts";
+import { parseSpanSeconds } from "../../../lib/time_span.ts";
 import {
   kindArgument,
   type NamedResources,
-  parseSpanSeconds,
   selectedTargetOf,
   type SelectionOptions,
   selectorOption,

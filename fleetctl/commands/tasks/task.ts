@@ -26,6 +26,7 @@ import {
 import { REBOOT_DEADLINE_S } from "../../../fleet/tasks/reboot.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
+import { parseSpanSeconds } from "../../../lib/time_span.ts";
 import {
   addDevicesCommand,
   collect,
@@ -37,7 +38,6 @@ import {
   outputOption,
   type OutputOptions,
   parseResourceName,
-  parseSpanSeconds,
   selectorOption,
 } from "../../arguments.ts";
 import { confirmTasks, warnOfGroupSource, warnOfOldOperator } from "../../changes/confirm.ts";

@@ -116,11 +116,17 @@ export class NatsBus implements Bus {
   }
 }
 
+/** The time by the server's clock, or by the local clock if the server does not tell its time. */
+export async function readBrokerTimeMs(core: BusCore): Promise<number> {
+  const skewMs = await measureClockSkewMs(core) ?? 0;
+  return Date.now() - skewMs;
+}
+
 /**
  * Measures the local clock minus the server's, or returns null on failure. It assumes that the server read its clock
  * halfway through the round trip, so the error is at most half a round trip.
  */
-export async function measureClockSkewMs(core: BusCore): Promise<number | null> {
+async function measureClockSkewMs(core: BusCore): Promise<number | null> {
   try {
     const sentAtMs = Date.now();
     const startMs = performance.now();
