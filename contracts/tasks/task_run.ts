@@ -220,7 +220,8 @@ export type TaskPlanChunk = {
 
 /**
  * Decodes a list of the canaries on which one deployment was healthy when a task run was planned. Together, these lists
- * are the plan's *baseline*.
+ * are the plan's *baseline*. Their keys in the bucket `task-plan` are `<runId>.<nonce>.baseline.<index>`, for each index
+ * from 0 to below the manifest's `baselineParts`.
  */
 export const deploymentBaseline: Decoder<DeploymentBaseline> = object({
   deploymentId: uuid,
