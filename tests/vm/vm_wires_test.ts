@@ -22,7 +22,7 @@ Deno.test("readRun() reads the exit code, stdout and stderr, and rejects incompl
 Deno.test("wrapCommand() makes a shell run a command with its input and report its exit", async () => {
   const input = "a 'quoted' line\n".repeat(100);
   const script = wrapCommand(`sh -c ${shellQuote("cat; echo it\\'s bad >&2; exit 7")}`, input)
-    .replaceAll("/run/vm.XXXXXX", "/tmp/vm.XXXXXX");
+    .replaceAll("/run/vm.XXXXXX", "--tmpdir vm.XXXXXX");
   const child = new Deno.Command("sh", { stdin: "piped", stdout: "piped" }).spawn();
   const writer = child.stdin.getWriter();
   await writer.write(encoder.encode(script));
