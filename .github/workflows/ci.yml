@@ -13,7 +13,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 90
     # .ci/run installs Debian's packages. Podman and the lab need namespaces, mounts and loop devices.
     container:
       image: debian:12
