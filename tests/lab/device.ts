@@ -94,6 +94,8 @@ export interface DeviceKind {
   readonly holdMs: number;
   /** Time between two looks at a device, which cost it something, in ms. */
   readonly lookIntervalMs: number;
+  /** The same for a state that soon passes, such as a phase in which to cut the power. */
+  readonly quickLookIntervalMs: number;
 }
 
 /** Leaves out a warning of install.sh that depends on the lab's machine, which may hand no controller down to a device. */

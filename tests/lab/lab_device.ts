@@ -313,7 +313,8 @@ export const CONTAINERS: DeviceKind = {
   patience: 1,
   // Long enough to act in it on a busy machine.
   holdMs: 4_000,
-  lookIntervalMs: 10,
+  lookIntervalMs: 200,
+  quickLookIntervalMs: 10,
 };
 
 async function exists(path: string): Promise<boolean> {

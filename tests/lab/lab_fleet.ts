@@ -359,7 +359,7 @@ export class LabFleet implements AsyncDisposable {
         return state !== null && status?.attemptId === attemptId && status.phase === phase ? state : null;
       },
       timeoutMs,
-      this.kind.lookIntervalMs,
+      this.kind.quickLookIntervalMs,
     );
   }
 

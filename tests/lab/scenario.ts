@@ -70,7 +70,7 @@ export async function catchIn(lab: LabFleet, phase: CaughtPhase, version: string
 async function slowStart({ device, kind }: LabFleet): Promise<void> {
   const lines = `journalctl -q -o cat _SYSTEMD_INVOCATION_ID="$(systemctl show -p InvocationID --value ${AGENT})"`;
   const hasBegun = async () => (await device.sh(lines)).includes(SLOW_START_LINE);
-  await waitUntil("the slow start to begin", hasBegun, 60_000 * kind.patience, kind.lookIntervalMs);
+  await waitUntil("the slow start to begin", hasBegun, 60_000 * kind.patience, kind.quickLookIntervalMs);
 }
 
 /** What a device must look like. */

@@ -140,7 +140,7 @@ export class AptLab implements AsyncDisposable {
         return status.phase === phase;
       },
       timeoutMs,
-      this.lab.kind.lookIntervalMs,
+      this.lab.kind.quickLookIntervalMs,
     );
   }
 

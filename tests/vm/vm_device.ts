@@ -190,4 +190,5 @@ export const MACHINES: DeviceKind = {
   patience: 30,
   holdMs: 20_000,
   lookIntervalMs: LOOK_INTERVAL_MS,
+  quickLookIntervalMs: LOOK_INTERVAL_MS,
 };

@@ -128,7 +128,7 @@ export class AgeingDevice {
     const before = await this.#stored("layers");
     await this.#deploy(image);
     const hasBegun = async () => (await this.#stored("layers")).some((id) => !before.includes(id));
-    await waitUntil("Podman to unpack", hasBegun, WAIT_MS, this.#lab.kind.lookIntervalMs);
+    await waitUntil("Podman to unpack", hasBegun, WAIT_MS, this.#lab.kind.quickLookIntervalMs);
     await systemClock.sleep(moment * PULL_MS);
   }
 

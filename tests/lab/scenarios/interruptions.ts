@@ -84,7 +84,7 @@ TimeoutStopSec=${30 * kind.patience}s
 
 /** Ends the system while a self-test runs; the agent takes its time, and the updater is there for as long as the agent. */
 async function poweroffInSelfTest(lab: LabFleet): Promise<void> {
-  const { device, kind: { holdMs, patience, lookIntervalMs } } = lab;
+  const { device, kind: { holdMs, patience, quickLookIntervalMs } } = lab;
   await lab.behave({ "1.0.0": { stopDelayMs: holdMs }, "2.9.0": { probeDelayMs: 600_000 } });
   await device.sh(`systemctl restart ${AGENT}`);
   await lab.agentReady("1.0.0");
@@ -93,7 +93,7 @@ async function poweroffInSelfTest(lab: LabFleet): Promise<void> {
     "the self-test",
     async () => await device.property("fleet-agent-probe.service", "ActiveState") === "active",
     60_000 * patience,
-    lookIntervalMs,
+    quickLookIntervalMs,
   );
   await lab.behave({});
   await device.shutDown("poweroff");

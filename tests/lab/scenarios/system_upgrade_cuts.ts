@@ -93,7 +93,7 @@ async function cutAt({ moment, what }: SystemCut, { lab }: AptLab): Promise<void
       what,
       async () => (await device.exec(["test", "-e", HELD])).code === 0,
       60_000 * kind.patience,
-      kind.lookIntervalMs,
+      kind.quickLookIntervalMs,
     );
   }
   await device.cut();
