@@ -79,7 +79,13 @@ export async function buildRelease(request: BuildRequest, tools: ReleaseTools): 
   let built: BuiltRelease = { artifacts: [], leftOut: [] };
   await replaceFolder(request.outDir, { mark: MARK }, async (folder) => {
     built = await buildPrograms(request, tools, folder);
-    if (built.artifacts.length === 0) throw new Error(built.leftOut.join("\n") || "nothing to build");
+    if (built.artifacts.length === 0) {
+      if (built.leftOut.length === 0) throw new Error("nothing to build");
+      throw new Error(
+        `Cannot compile for ${request.architectures.join(" or ")}: Deno cannot download a base runtime; ` +
+          "set DENORT_BIN (./dev build --help), or run ./dev build --format script, which needs no base runtime",
+      );
+    }
     await tryCompiledPrograms(request, tools, folder);
     await copyRuntimes(request, tools, folder);
     if (request.programs.includes("fleet-operator")) await copyNatsServer(tools, folder);

@@ -93,6 +93,18 @@ Deno.test("a plain build without a base runtime has scripts and this machine's d
     assertStringIncludes((await build(release, ["--format=script", "--runtime", MAIN])).err, "not a program for");
   }));
 
+Deno.test("a compiled build without base runtimes fails with one message, which suggests scripts", () =>
+  inTempDir(async (dir) => {
+    const release = join(dir, "release");
+    const { code, err } = await build(release, ["fleet-updater", "--format=compiled"], await offlineCompiler(dir));
+    assertEquals(code, 1);
+    assertEquals(
+      err.trimEnd(),
+      "build: Cannot compile for x86_64 or aarch64: Deno cannot download a base runtime; " +
+        "set DENORT_BIN (./dev build --help), or run ./dev build --format script, which needs no base runtime",
+    );
+  }));
+
 Deno.test("an invalid command line exits with 64 and says why", async () => {
   const { code, err } = await build("/nonexistent", ["--format=tar"]);
   assertEquals(code, 64);
