@@ -19,7 +19,13 @@
  *
  * @example Decode an attempt, and see why an invalid one is rejected
  * ```ts
- * import { agentUpgradeAttempt, ATTEMPT_MAX_BYTES, canonicalDigest, decodeBytes, FleetError } from "./mod.ts";
+ * import {
+ *   agentUpgradeAttempt,
+ *   ATTEMPT_MAX_BYTES,
+ *   canonicalDigest,
+ *   decodeBytes,
+ *   FleetError,
+ * } from "@nationtech/harmony-fleet";
  * import { assertEquals, assertThrows } from "@std/assert";
  *
  * const document = {

@@ -28,7 +28,7 @@ function canonicalError(trail: Trail, problem: string): FleetError {
  *
  * @example
  * ```ts
- * import { canonicalJson } from "./canonical_json.ts";
+ * import { canonicalJson } from "@nationtech/harmony-fleet/digest";
  * import { assertEquals } from "@std/assert";
  *
  * assertEquals(canonicalJson({ b: [1.0, 1e21], a: "x" }), '{"a":"x","b":[1,1e+21]}');

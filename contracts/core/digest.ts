@@ -14,7 +14,7 @@ import { canonicalJson } from "./canonical_json.ts";
  *
  * @example
  * ```ts
- * import { sha256Hex } from "./digest.ts";
+ * import { sha256Hex } from "@nationtech/harmony-fleet/digest";
  * import { assertEquals } from "@std/assert";
  *
  * assertEquals(sha256Hex("abc"), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
@@ -32,7 +32,7 @@ export function sha256Hex(data: Uint8Array | string): string {
  *
  * @example
  * ```ts
- * import { canonicalDigest } from "./digest.ts";
+ * import { canonicalDigest } from "@nationtech/harmony-fleet/digest";
  * import { assertEquals } from "@std/assert";
  *
  * assertEquals(canonicalDigest({ a: 1, b: 2 }), canonicalDigest({ b: 2.0, a: 1 }));

@@ -216,7 +216,7 @@ export function candidateIdentity({ version, revision, sha256 }: CandidateIdenti
  * @param form Build type that the device reports; `source` matches nothing
  * @example
  * ```ts
- * import { matchArtifact } from "./agent_release.ts";
+ * import { matchArtifact } from "@nationtech/harmony-fleet/contracts";
  * import { assertEquals } from "@std/assert";
  *
  * const url = "https://artifacts.example/fleet-agent-v1.4.0";

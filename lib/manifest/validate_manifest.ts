@@ -24,7 +24,7 @@ import { memberAt, replaceAt } from "./member_at.ts";
  * keys, so let your parser do that too: `parse(text, { merge: true })` with the npm package `yaml`
  * @example
  * ```ts
- * import { validateManifest } from "./validate_manifest.ts";
+ * import { validateManifest } from "@nationtech/harmony-fleet/essentials";
  * import { assertEquals } from "@std/assert";
  *
  * const header = { apiVersion: "fleet.nationtech.io/v1alpha1", kind: "Device", metadata: { name: "till-7" } };
