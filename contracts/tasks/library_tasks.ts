@@ -144,7 +144,12 @@ export type TaskScheduleSpec = {
 /** A stored schedule of system upgrades. */
 export type TaskSchedule = StoredResource<"TaskSchedule", TaskScheduleSpec, TaskScheduleStatus>;
 
-/** Decodes the spec of a system upgrade or a reboot. It ignores unknown fields; `validateManifest` finds typos. */
+/**
+ * Decodes the spec of a system upgrade or a reboot. It ignores unknown fields; `validateManifest` finds typos.
+ *
+ * Pass the `spec` of a `TaskRun`, not the whole resource. The NATS store keeps that resource in the bucket
+ * `fleet-resources`, under `taskrun.<name>`.
+ */
 export const anyTaskRunSpec: Decoder<AnyTaskRunSpec> = anyRunSpec;
 /** The spec of a run of any kind. It has exactly one of `systemUpgradeV1` and `rebootV1`. */
 export type AnyTaskRunSpec = {
@@ -155,20 +160,38 @@ export type AnyTaskRunSpec = {
   readonly rebootV1?: Readonly<Record<never, never>>;
 };
 
-/** Decodes the manifest of the plan of a system upgrade or a reboot. */
+/**
+ * Decodes the manifest of the plan of a system upgrade or a reboot.
+ *
+ * The manifest is in the bucket `task-plan`, under the task's `metadata.uid`. Keys with a dot hold other documents,
+ * such as the plan's chunks, which `taskPlanChunk` decodes for both kinds of task.
+ */
 export const anyTaskPlanManifest: Decoder<Omit<TaskPlanManifest, "spec"> & { readonly spec: AnyTaskRunSpec }> =
   anyPlanManifest;
 
-/** Decodes the history record of a system upgrade or a reboot. */
+/**
+ * Decodes the history record of a system upgrade or a reboot.
+ *
+ * The record is in the bucket `task-history`, under the task's `metadata.uid`. That bucket also holds many other
+ * documents, so skip every key that is not a UUID.
+ */
 export const anyTaskHistoryRecord: Decoder<Omit<TaskHistoryRecord, "spec"> & { readonly spec: AnyTaskRunSpec }> =
   anyHistoryRecord;
 
-/** Decodes the spec of a schedule of system upgrades or reboots. It ignores unknown fields. */
+/**
+ * Decodes the spec of a schedule of system upgrades or reboots. It ignores unknown fields.
+ *
+ * Pass the `spec` of a `TaskSchedule`, not the whole resource. The NATS store keeps that resource in the bucket
+ * `fleet-resources`, under `taskschedule.<name>`.
+ */
 export const anyTaskScheduleSpec: Decoder<Omit<TaskScheduleSpec, "template"> & { readonly template: AnyTaskRunSpec }> =
   anyScheduleSpec;
 
 /**
  * Decodes a task's order to one device. A reboot has the `operation` `RebootV1`, and its `bootId` names the boot that it
  * ends. `systemUpgradeStatus` decodes the device's answer to both kinds of order.
+ *
+ * The order is in the bucket `system-upgrade-intent`, under `<device>.<runId>`, where `runId` is the task's
+ * `metadata.uid`. Skip the keys `<device>.metered`, which hold a `MeteringOrder`.
  */
 export const anyTaskAttempt: Decoder<SystemUpgradeAttempt & { readonly bootId?: string }> = taskAttempt;

@@ -65,7 +65,8 @@ export async function readJournal(source: string | Uint8Array = managedPaths().j
 
 /**
  * Reads a device's ledger of system upgrades, and verifies its size, checksum and fields. Only root can read the file on
- * a device. The updater need not be running. A device that has never run a task has an empty ledger.
+ * a device. The updater need not be running. A device that has never run a system upgrade has an empty ledger,
+ * because the ledger does not list reboot tasks.
  *
  * @param source The file's path, or its bytes. Default this device's ledger
  * @throws {FleetError} `E_LEDGER_CORRUPT` if it is damaged or of a newer schema; `E_FS_EACCES` without permission;
