@@ -97,7 +97,17 @@ export function specGenerator(
 
 /** A container's settings on one network, in the format of Podman's API. */
 export function networkOptions({ address, names }: ContainerNetwork): Record<string, unknown> {
-  return defined({ aliases: names, static_ips: address && [address] });
+  if (address === undefined) return { aliases: names };
+  return { aliases: names, static_ips: [address], static_mac: macAddressOf(address) };
+}
+
+/**
+ * The locally administered MAC address that goes with a static IPv4 address. Podman would draw a new one at each start,
+ * and the other containers would send to the old one until their ARP caches expire.
+ */
+function macAddressOf(address: string): string {
+  const octets = address.split(".").map((octet) => Number(octet).toString(16).padStart(2, "0"));
+  return `02:00:${octets.join(":")}`;
 }
 
 function networkOf({ extraHosts, hostname, network, networkMode, sysctls }: ContainerSpec): Record<string, unknown> {

@@ -4,7 +4,7 @@ import { fieldsIgnoredBy } from "../../../testing/samples/stack_container.ts";
 import { entryOf, ownerOf } from "../../../testing/samples/workload_samples.ts";
 import { workload } from "../../../testing/samples/deployment_documents.ts";
 import { containerSpec } from "../../workloads/container_labels.ts";
-import { engineReference, specGenerator } from "./spec_generator.ts";
+import { engineReference, networkOptions, specGenerator } from "./spec_generator.ts";
 
 function generated(index: number): Record<string, unknown> {
   const { containers } = podmanV0(workload, "");
@@ -66,4 +66,14 @@ Deno.test("specGenerator() hands every field to Podman, except those that the ag
   const appliedByAgent = /^(?:dependsOn|deviceEnv|files|healthCheck\.restart|packedFiles|pullPolicy)(?:\.|$)/;
   const dropped = fieldsIgnoredBy(request).filter((field) => !appliedByAgent.test(field));
   assertEquals(dropped, [], "add the new field to specGenerator(), or Podman never gets it");
+});
+
+Deno.test("networkOptions() derives a MAC address from a static address, and leaves a dynamic one to Podman", () => {
+  const network = { name: "shop", labels: {}, names: ["db"] };
+  assertEquals(networkOptions(network), { aliases: ["db"] });
+  assertEquals(networkOptions({ ...network, address: "10.89.0.254" }), {
+    aliases: ["db"],
+    static_ips: ["10.89.0.254"],
+    static_mac: "02:00:0a:59:00:fe",
+  });
 });

@@ -84,6 +84,13 @@ async function inspect({ device }: LabFleet, name: string) {
   return JSON.parse(await askPodman(device, `GET /libpod/containers/${name}/json`));
 }
 
+async function macAddressOf(lab: LabFleet, name: string): Promise<string> {
+  const link = await podman(lab, "exec", name, "/bin/busybox", "ip", "link", "show", "eth0");
+  const address = /ether (\S+)/.exec(link)?.[1];
+  assert(address !== undefined, `${name} has no MAC address`);
+  return address;
+}
+
 const names: Scenario = {
   name: "stack-names",
   title: "containers get their settings, and find each other by name through a change and its way back",
@@ -107,6 +114,7 @@ const names: Scenario = {
     await desired.write([entry(1, stack("one")), other]);
     await untilReported(bus, ["web-1 1 ready", "web-2 1 ready"], DEVICE_ID, 120_000);
     await assertFinds("one");
+    const macAddress = await macAddressOf(lab, "web-1.db");
     assertEquals(await podman(lab, "exec", "web-2.db", "cat", "/proc/sys/net/ipv4/ip_default_ttl"), "33");
     const [{ IPAddress }] = Object.values((await inspect(lab, "web-2.db")).NetworkSettings.Networks) as [
       { IPAddress: string },
@@ -119,12 +127,14 @@ const names: Scenario = {
     await desired.write([entry(1, stack("two"), 2), other]);
     await untilReported(bus, ["web-1 2 ready", "web-2 1 ready"], DEVICE_ID, 120_000);
     await assertFinds("two");
+    assertEquals(await macAddressOf(lab, "web-1.db"), macAddress);
     await desired.write([
       entry(1, stack("bad", { healthCheck: { command: ["/bin/cat", "/none"], intervalSeconds: 1, retries: 1 } }), 3),
       other,
     ]);
     await untilReported(bus, ["web-1 3 failed ContainerUnhealthy", "web-2 1 ready"], DEVICE_ID, 120_000);
     await assertFinds("two");
+    assertEquals(await macAddressOf(lab, "web-1.db"), macAddress);
 
     await desired.write([]);
     await waitUntil("the networks to go", async () => `${await networkNames(device)}` === "podman", 90_000, 500);
