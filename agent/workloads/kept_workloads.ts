@@ -165,7 +165,13 @@ const keptDowntime = object({
   deploymentId: uuid,
   servers: list(containerName, DEPLOYMENT_CONTAINERS_MAX),
   touched: list(containerName, DEPLOYMENT_CONTAINERS_MAX),
+  /**
+   * When the downtime ends for each server that has started, in s since the epoch. Saving the remaining time instead
+   * would cause a disk write at every listing.
+   */
+  endsAtS: optional(map(containerName, integer(0), DEPLOYMENT_CONTAINERS_MAX)),
 });
+export type KeptDowntime = Decoded<typeof keptDowntime>;
 
 const keptWorkload = object({
   /**

@@ -7,7 +7,7 @@
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Ownership } from "../container_labels.ts";
-import type { DeploymentRecord, KeptWorkloads } from "../kept_workloads.ts";
+import type { DeploymentRecord, KeptDowntime, KeptWorkloads } from "../kept_workloads.ts";
 import { type Downtime, isExcused } from "../plan/excused_exits.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
 import { slotKey } from "../plan/plan_slots.ts";
@@ -35,9 +35,20 @@ export class PlannedDowntimes {
 
   /** Resumes the downtimes of the previous agent process, or begins those of a boot. The records must be restored. */
   restore({ bootId = this.#bootId, downtimes = [] }: Kept): void {
-    for (const { deploymentId, servers, touched } of downtimes) this.begin(deploymentId, servers, touched);
+    for (const downtime of downtimes) this.#resume(downtime);
     if (bootId === this.#bootId) return;
     for (const deploymentId of this.#records().keys()) this.beginAsAtBoot(deploymentId);
+  }
+
+  #resume({ deploymentId, endsAtS = {}, servers, touched }: KeptDowntime): void {
+    const endsMs = new Map(servers.map((server) => [server, Infinity]));
+    for (const [server, atS] of Object.entries(endsAtS)) {
+      // The wall clock may have been set back since the end was saved.
+      const leftMs = Math.min(atS * 1_000 - this.#clock.nowMs(), SERVER_START_MS);
+      // A downtime that is over still excuses the exits that this process finds at its first listing.
+      endsMs.set(server, this.#clock.monotonicMs() + Math.max(0, leftMs));
+    }
+    this.#downtimes.set(deploymentId, { endsMs, touched });
   }
 
   /** Notes that all containers of a deployment start again unchanged. */
@@ -51,14 +62,23 @@ export class PlannedDowntimes {
   /** What to save for the next agent process. A container that is alone in its deployment has no clients there. */
   get kept(): Kept {
     if (!this.#records().keys().some((id) => this.#containersOf(id).length > 1)) return {};
-    const downtimes = [...this.#downtimes].flatMap(([deploymentId, { endsMs, touched }]) => {
-      const names = this.#containersOf(deploymentId).map(({ name }) => name);
-      const servers = names.filter((name) => (endsMs.get(name) ?? 0) > this.#clock.monotonicMs());
-      return servers.length === 0
-        ? []
-        : { deploymentId, servers, touched: names.filter((name) => touched.includes(name)) };
-    });
+    const downtimes = [...this.#downtimes].map(([deploymentId, downtime]) => this.#toKeep(deploymentId, downtime))
+      .filter(({ servers }) => servers.length > 0);
     return { bootId: this.#bootId, ...downtimes.length > 0 && { downtimes } };
+  }
+
+  #toKeep(deploymentId: string, { endsMs, touched }: Downtime): KeptDowntime {
+    const names = this.#containersOf(deploymentId).map(({ name }) => name);
+    const leftMs = (name: string) => (endsMs.get(name) ?? 0) - this.#clock.monotonicMs();
+    const servers = names.filter((name) => leftMs(name) > 0);
+    const started = servers.filter((name) => leftMs(name) < Infinity);
+    const ends = started.map((name) => [name, Math.round((this.#clock.nowMs() + leftMs(name)) / 1_000)] as const);
+    return {
+      deploymentId,
+      servers,
+      touched: names.filter((name) => touched.includes(name)),
+      endsAtS: Object.fromEntries(ends),
+    };
   }
 
   /** Notes that the agent is about to stop or create the containers with the names in `servers`. */

@@ -136,6 +136,18 @@ test("neither a server's crash nor a restart of the agent excuses a client", asy
   assertEquals(view(world)?.containers.map(({ state }) => state), ["restarting", "restarting", "running"]);
 });
 
+test("restarts of the agent do not prolong the minute after a boot", async (world) => {
+  boot(world);
+  for (let restarts = 0; restarts < 3; restarts++) {
+    await world.clock.advance(19_000);
+    await world.end();
+    world.begin();
+  }
+  await world.clock.advance(5_000);
+  await exitFor(world, 1, "api");
+  await until(world, "ContainerRestarts");
+});
+
 test("a ready deployment stays ready through excused exits", async (world) => {
   await deploy(world, stack("2"));
   const shown = [...world.life.shown];

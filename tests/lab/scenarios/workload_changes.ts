@@ -38,7 +38,8 @@ function server(name: string, image: string, hostPort: number) {
 async function untilServed({ device }: LabFleet, ...names: string[]): Promise<void> {
   const urls = PORTS.slice(0, names.length).map((port) => `http://127.0.0.1:${port}/name`);
   const served = async () => (await device.exec(["curl", "-sf", "-m", "5", ...urls])).stdout.trim().split("\n");
-  await waitUntil(`${names} to be served`, async () => `${await served()}` === `${names}`, 120_000, 250);
+  // A rollback may need the minute in which a boot excuses exits, and then three crashes.
+  await waitUntil(`${names} to be served`, async () => `${await served()}` === `${names}`, 240_000, 250);
 }
 
 /** All deployed containers, whether they run or not. */
