@@ -148,6 +148,17 @@ test("restarts of the agent do not prolong the minute after a boot", async (worl
   await until(world, "ContainerRestarts");
 });
 
+test("a clock that is set back between two agent processes prolongs a downtime by at most a minute", async (world) => {
+  boot(world);
+  await world.clock.advance(10_000);
+  await world.end();
+  world.clock.setNowMs(world.clock.nowMs() - 3_600_000);
+  world.begin();
+  await world.clock.advance(61_000);
+  await exitFor(world, 1, "api");
+  await until(world, "ContainerRestarts");
+});
+
 test("a ready deployment stays ready through excused exits", async (world) => {
   await deploy(world, stack("2"));
   const shown = [...world.life.shown];
