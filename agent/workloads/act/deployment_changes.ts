@@ -157,6 +157,9 @@ export class DeploymentChanges {
     const running = outgoing.map(({ container }) => container).filter(({ phase }) => phase === "running");
     const failures = new Map(change.slots.map((slot) => [slot.key, this.attempts.failureOf(slot)]));
     const touched = change.slots.map(({ owner }) => owner.container);
+    // A resumed change leaves the containers that it has already started alone, so their downtime does not begin again.
+    const resumed = change.incoming.filter((slot) => slot.started !== undefined).map(({ owner }) => owner.container);
+    const interrupted = touched.filter((name) => !resumed.includes(name));
     let isRemembered = false;
     const applying = applyChange(change, {
       ...options,
@@ -164,7 +167,7 @@ export class DeploymentChanges {
         // The update is about to stop these containers. If a quick rollback starts them again, it would look as if they
         // had crashed and restarted, so do not count their next start.
         for (const { id } of running) restarts.ignoreNextStart(id);
-        downtimes.begin(deploymentId, touched);
+        downtimes.begin(deploymentId, interrupted, touched);
         return this.#update(deploymentId, (record) => beginSwitch(record, workload, running));
       },
       commit: async () =>

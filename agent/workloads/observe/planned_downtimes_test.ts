@@ -216,3 +216,19 @@ for (const seconds of [1, 5, 14]) {
     assertEquals([failures(world), runs(world)], [[], ["api 2", "db 2", "worker 1"]]);
   });
 }
+
+test("a client that never recovers fails its trial, however often the agent resumes that trial", async (world) => {
+  desire(world, stack("2", "2"));
+  await exitFor(world, 1, "api");
+  world.engine.before = () => new Promise(() => {});
+  await world.clock.advance(5_000);
+  world.forsake();
+  world.engine.before = () => {};
+  for (let restarts = 0; restarts < 5; restarts++) {
+    world.begin();
+    await exitFor(world, 14, "api");
+    // A stopping agent still gives a new container its five seconds.
+    await Promise.all([world.end(), exitFor(world, 6, "api")]);
+  }
+  assertEquals(runs(world).filter((run) => run.startsWith("db")), ["db 1"]);
+});
