@@ -141,10 +141,11 @@ export class CutRounds {
 
 /** Waits until a phase of an attempt has begun, or been missed. */
 async function untilPhase(lab: LabFleet, { attemptId }: AgentUpgradeAttempt, phase: CutPhase): Promise<void> {
-  await waitUntil(`the phase ${phase}`, async () => {
+  const hasBegun = async () => {
     const status = (await lab.state())?.transaction?.status;
     return status?.attemptId === attemptId && status.transitions.some((transition) => transition.phase === phase);
-  }, 120_000 * lab.kind.patience);
+  };
+  await waitUntil(`the phase ${phase}`, hasBegun, 120_000 * lab.kind.patience, lab.kind.quickLookIntervalMs);
 }
 
 /** What the disk held when the device was booted, before its updater saw it. */
