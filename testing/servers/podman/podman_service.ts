@@ -9,6 +9,7 @@ import { podmanUserFiles } from "../../../agent/podman/registry/podman_user_file
 import type { DownloadSettings } from "../../../agent/podman/pull/resuming_pull.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
+import { type Child, startChild } from "../../child_process.ts";
 import { waitUntil } from "../../wait_until.ts";
 import { ImageRegistry } from "./image_registry.ts";
 import { canRun, runProgram } from "../../run_program.ts";
@@ -52,6 +53,9 @@ async function tryPodman(): Promise<string | undefined> {
   if (!canRun("podman", ["--version"])) return "podman is not installed";
   const busybox = await busyboxPath();
   if (busybox === undefined) return "busybox-static is not installed";
+  // A rootless service runs in a second process, which outlives a kill, and leaves files that its user cannot remove.
+  // The lab tests rootless Podman instead.
+  if (Deno.uid() !== 0) return "a private Podman needs root";
   // Only a container that has run is a proof.
   const service = await PodmanService.start();
   try {
@@ -86,7 +90,7 @@ export class PodmanService {
   readonly image = IMAGE;
   /** The file system of the image, as a tar. */
   layer: Uint8Array = new Uint8Array();
-  #child: Deno.ChildProcess | undefined;
+  #child: Child | undefined;
 
   private constructor(directory: string) {
     this.directory = directory;
@@ -173,7 +177,7 @@ export class PodmanService {
   /** Ends the service as a crash does; containers run on. */
   async kill(): Promise<void> {
     this.#child?.kill("SIGKILL");
-    await this.#child?.status;
+    await this.#child?.ended;
     this.#child = undefined;
   }
 
@@ -245,14 +249,16 @@ export class PodmanService {
   }
 
   async #serve(): Promise<void> {
-    this.#child = new Deno.Command("podman", {
-      args: [...this.#global(), "system", "service", "--time=0", `unix://${this.socket}`],
+    const child = startChild({
+      command: ["podman", ...this.#global(), "system", "service", "--time=0", `unix://${this.socket}`],
       env: this.#environment(),
-      stdin: "null",
-      stdout: "null",
-      stderr: "null",
-    }).spawn();
-    const connect = () => Deno.connect({ transport: "unix", path: this.socket }).catch(() => null);
+      logFile: `${this.directory}/service.log`,
+    });
+    this.#child = child;
+    const connect = async () => {
+      await child.requireRunning();
+      return await Deno.connect({ transport: "unix", path: this.socket }).catch(() => null);
+    };
     (await waitUntil("Podman's socket", connect, 30_000)).close();
   }
 }
