@@ -31,6 +31,16 @@ export const OMISSIONS: readonly Omission[] = [
     ],
   },
   {
+    what: "a fault at every step of a system upgrade or an image pull",
+    suite: "simulation",
+    paths: ["tests/simulation/system_upgrade/upgrade_crash_test.ts", "tests/simulation/pulls/pull_faults_test.ts"],
+  },
+  {
+    what: "secured control planes, logins and artifact hosts",
+    suite: "integration",
+    paths: ["tests/integration/control_plane/", "tests/integration/identity/", "tests/integration/artifacts/"],
+  },
+  {
     what: "Kubernetes, Podman, Docker Compose, Prometheus's alerts and failures of NATS clusters",
     suite: "integration",
     paths: [
@@ -45,10 +55,12 @@ export const OMISSIONS: readonly Omission[] = [
     ],
   },
   {
-    what: "cut connections, killed operators and the examples in the help",
+    what: "cut connections, lost writes, killed operators and the examples in the help",
     suite: "integration",
     paths: [
       "tests/integration/nats/cut_points_test.ts",
+      "tests/integration/operator/faults_test.ts",
+      "tests/integration/operator/deployment_faults_test.ts",
       "tests/integration/operator/deployment_kill_test.ts",
       "tests/integration/operator/task_kill_test.ts",
       "tests/integration/fleetctl/help_examples_test.ts",
