@@ -18,6 +18,9 @@ export function addCount<K>(counts: Map<K, number>, key: K, by: number): void {
   else counts.set(key, count);
 }
 
+/** Scratch space for sorting, which all timelines share. Allocating it for each site costs more than the sort. */
+let sortBuffer = new Float64Array(0);
+
 export class Timeline {
   readonly #bySecond = new Map<number, number>();
   #size = 0;
@@ -45,9 +48,7 @@ export class Timeline {
   }
 
   countFrom(fromMs: number): number {
-    let sum = 0;
-    for (const [atMs, count] of this) if (atMs >= fromMs) sum += count;
-    return sum;
+    return this.countBetween(fromMs, Infinity);
   }
 
   /** How many events happened at or before `untilMs`. */
@@ -57,7 +58,12 @@ export class Timeline {
 
   /** How many events happened from `fromMs` to `toMs`, both included. */
   countBetween(fromMs: number, toMs: number): number {
-    return this.countFrom(fromMs) - this.countFrom(toMs + 1);
+    // A metrics scrape calls this several times for each site. The iterator would allocate for every second.
+    let sum = 0;
+    this.#bySecond.forEach((count, second) => {
+      if (second * 1_000 >= fromMs && second * 1_000 <= toMs) sum += count;
+    });
+    return sum;
   }
 
   /** Finds the largest group of events that fits into `windowMs`. Only events from `fromMs` to `toMs` count. */
@@ -65,12 +71,12 @@ export class Timeline {
     // This runs on every metrics scrape, so it must be fast. Each timestamp and its count are packed into one number
     // (`second * base + count`), which a typed array can sort without a comparator or map lookups.
     const base = this.#size + 1;
-    const packed = new Float64Array(this.#bySecond.size);
+    if (sortBuffer.length < this.#bySecond.size) sortBuffer = new Float64Array(2 * this.#bySecond.size);
     let length = 0;
     this.#bySecond.forEach((count, second) => {
-      if (second * 1_000 >= fromMs && second * 1_000 <= toMs) packed[length++] = second * base + count;
+      if (second * 1_000 >= fromMs && second * 1_000 <= toMs) sortBuffer[length++] = second * base + count;
     });
-    packed.subarray(0, length).sort();
+    const packed = sortBuffer.subarray(0, length).sort();
     const secondAt = (index: number) => Math.floor((packed[index] ?? 0) / base);
     const countAt = (index: number) => (packed[index] ?? 0) - secondAt(index) * base;
     let largest: Burst | undefined;

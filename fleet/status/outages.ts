@@ -90,9 +90,7 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
     const affected = counts.silences.size - counts.offAsUsual(nowMs) + counts.down.size + counts.recovering(nowMs);
     if (!isMostOf(counts, affected)) continue;
     const windowMs = SITE_SILENT_WINDOW_MS + (counts.silenceLags.lastMs ?? 0);
-    const sudden = suddenSilence(counts, windowMs, nowMs);
-    const complete = completeSilence(counts, nowMs);
-    const silence = [sudden, complete].find((one) => one?.isUrgent) ?? sudden ?? complete;
+    const silence = siteSilence(counts, windowMs, nowMs);
     if (silence !== undefined) {
       silentSites.push({ site, counts, ...silence });
       continue;
@@ -115,6 +113,15 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
 }
 
 type SiteSilence = Omit<SilentSite, "site" | "counts">;
+
+/** Detects that a site is silent. If two patterns fit, it prefers an urgent one, and then the sudden one. */
+function siteSilence(site: StateCounts, windowMs: number, nowMs: number): SiteSilence | undefined {
+  const sudden = suddenSilence(site, windowMs, nowMs);
+  if (sudden?.isUrgent) return sudden;
+  const complete = completeSilence(site, nowMs);
+  if (complete?.isUrgent) return complete;
+  return sudden ?? complete;
+}
 
 /** Detects that most of a site's devices have fallen silent within `windowMs`. */
 function suddenSilence(site: StateCounts, windowMs: number, nowMs: number): SiteSilence | undefined {
