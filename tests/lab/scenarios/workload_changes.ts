@@ -35,11 +35,10 @@ function server(name: string, image: string, hostPort: number) {
 }
 
 /** Waits until the ports are served by images of these names. */
-async function untilServed({ device }: LabFleet, ...names: string[]): Promise<void> {
+async function untilServed({ device }: LabFleet, names: readonly string[], timeoutMs = 120_000): Promise<void> {
   const urls = PORTS.slice(0, names.length).map((port) => `http://127.0.0.1:${port}/name`);
   const served = async () => (await device.exec(["curl", "-sf", "-m", "5", ...urls])).stdout.trim().split("\n");
-  // A rollback may need the minute in which a boot excuses exits, and then three crashes.
-  await waitUntil(`${names} to be served`, async () => `${await served()}` === `${names}`, 240_000, 250);
+  await waitUntil(`${names} to be served`, async () => `${await served()}` === `${names}`, timeoutMs, 250);
 }
 
 /** All deployed containers, whether they run or not. */
@@ -78,7 +77,7 @@ const badImage: Scenario = {
       await lab.device.write("/root/key", "hunter2");
       await askPodman(lab.device, "POST /libpod/secrets/create?name=key", "/root/key");
       await rollOut("good", 3);
-      await untilServed(lab, "good");
+      await untilServed(lab, ["good"]);
       assertEquals(other.running, ["web 1"]);
 
       // The default soak of a real fleet. The lab shortens it with its heartbeats.
@@ -87,7 +86,7 @@ const badImage: Scenario = {
       assertStringIncludes(held, DEVICE_ID);
       const requests = registry.requests.length;
       await untilReported(bus, ["web 2 failed RolledBack"], DEVICE_ID, 120_000);
-      await untilServed(lab, "good");
+      await untilServed(lab, ["good"]);
       assertEquals([await names(lab), registry.requests.length], [["web.app"], requests]);
       assertEquals([other.running, other.history], [["web 1"], ["+web"]]);
       const logs = (...options: string[]) => fleetctl("logs", DEVICE_ID, "web/app", "--tail", "1", ...options);
@@ -96,7 +95,7 @@ const badImage: Scenario = {
 
       await fleetctl("deployment", "undo", "web", "--yes");
       await ready();
-      await untilServed(lab, "good");
+      await untilServed(lab, ["good"]);
     }),
 };
 
@@ -136,9 +135,9 @@ const cutWithoutNetwork: Scenario = {
       2,
     );
     await desired.write([{ ...swapped, schema: 2 }]);
-    await untilServed(lab, "two", "one");
+    await untilServed(lab, ["two", "one"]);
     await cutPower();
-    await untilServed(lab, "two", "one");
+    await untilServed(lab, ["two", "one"]);
     assertEquals(await names(lab), ["web-1.api_next", "web-1.web_next"]);
     await device.sh("touch /root/well && tar -C /root -cf /root/well.tar well");
     await askPodman(device, "PUT /libpod/containers/web-1.web_next/archive?path=/", "/root/well.tar");
@@ -153,7 +152,8 @@ const cutWithoutNetwork: Scenario = {
     await untilReported(fleet.bus, ["web-1 4 ready"], DEVICE_ID, 90_000);
     const requests = registry.requests.length;
     await cutPower();
-    await untilServed(lab, "one", "two");
+    // This rollback needs the minute in which a boot excuses exits, and then three crashes.
+    await untilServed(lab, ["one", "two"], 240_000);
     await reconnect(crashing, "web-1 4 failed RolledBack");
     assertEquals([await names(lab), registry.requests.length], [["web-1.api", "web-1.ui"], requests]);
   },
