@@ -63,7 +63,7 @@ export interface ReleaseTools {
 /** What was built. */
 export interface BuiltRelease {
   readonly artifacts: readonly ReleaseArtifact[];
-  /** One line for each architecture whose compiled form could not be built here. */
+  /** One line for each architecture that was not compiled because Deno lacks its base runtime. */
   readonly leftOut: readonly string[];
 }
 
