@@ -145,16 +145,26 @@ device list --package openssl
 get devices --package openssl
 nats backup backups --dir control-plane --keep 7
 nats heartbeats disk
+exec --stdin --tty device-1 web/app -- sh
+port-forward device-1 8080:80
+image push-deltas registry.example/app:2 --from 1 --output json --registry-ca-file f --registry-auth-file f
+image push-deltas registry.example/app:2 --from 1 --registry-user robot --registry-password-file f
+nats init --help-desk
+nats init --no-help-desk
 `.trim().split("\n");
 
 Deno.test("every command and option of the earlier fleetctl is accepted", async () => {
   for (const line of LINES) {
-    assertEquals((await parseLine(line)).kind, /^(?:completion|version --client) /.test(line) ? "text" : "run", line);
+    // An interruption is the regular end of `port-forward`, so that command returns like one that only prints.
+    const returns = /^(?:completion|version --client|port-forward) /.test(line);
+    assertEquals((await parseLine(line)).kind, returns ? "text" : "run", line);
   }
   for (const fact of (await Promise.all(PUBLISHED_RELEASES.map((release) => release.lines("fleetctl.txt")))).flat()) {
     const [, command = "", option = ""] = /^([^-]*?) ?(--.*)?$/.exec(fact) ?? [];
     const isText = option === "--help" || option === "--version" ||
-      ["artifact", "deployment", "device", "nats", "release", "schedule", "secret", "task", "token"].includes(fact);
+      ["artifact", "deployment", "device", "image", "nats", "release", "schedule", "secret", "task", "token"].includes(
+        fact,
+      );
     if (isText) assertEquals((await parseLine(`${command} ${option || "--help"}`)).kind, "text", fact);
     else {assert(
         LINES.some((line) => line.startsWith(command) && `${line} `.includes(`${option} `)),

@@ -22,12 +22,16 @@ export const FIFTH_RELEASE = "28fc447c462006194e3aba424657c26a87469035";
 /** Version 0.2.0, the first with package lists and with backups that hold the keys. */
 export const SIXTH_RELEASE = "6ffc9c83f9c042de7cdbf65e4340b7b5df2177f0";
 
+/** Version 0.3.0, the first with support sessions, layer deltas and settings packages. */
+export const SEVENTH_RELEASE = "e847f62046c9509cd2c6eefad4939798c531a260";
+
 export const LATER_RELEASES: readonly string[] = [
   SECOND_RELEASE,
   THIRD_RELEASE,
   FOURTH_RELEASE,
   FIFTH_RELEASE,
   SIXTH_RELEASE,
+  SEVENTH_RELEASE,
 ];
 
 /**

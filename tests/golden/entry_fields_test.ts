@@ -17,7 +17,15 @@ import { desiredDeployment } from "../../contracts/deployments/fleet_deployment.
 import { assertGolden } from "../../testing/assert/golden.ts";
 
 /** The newest entry schema that each release's agent accepts, by the release's folder in {@link RECORDINGS}. */
-const SCHEMA_OF_RELEASE = { "7da0810": 1, "8843483": 2, "437d2d7": 4, "e81a09f": 5, "28fc447": 5, "6ffc9c8": 5 };
+const SCHEMA_OF_RELEASE = {
+  "7da0810": 1,
+  "8843483": 2,
+  "437d2d7": 4,
+  "e81a09f": 5,
+  "28fc447": 5,
+  "6ffc9c8": 5,
+  "e847f62": 5,
+};
 const RELEASED_SCHEMA = Math.max(...Object.values(SCHEMA_OF_RELEASE));
 
 const RECORDINGS = new URL("../compatibility/fixtures/", import.meta.url);
