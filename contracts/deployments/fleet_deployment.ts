@@ -111,7 +111,10 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
   ),
   outageSince: described("Since when enough targets have been unhealthy to count as an outage.", optional(instant)),
   lastOutage: described("Its last outage, without any current downtime.", optional(lastOutage)),
-  hasRun: described("Whether any of its workloads has ever been stable.", optional(flag)),
+  hasRun: described(
+    "Whether a workload has ever been stable, or ready on a device an hour after its rollout began.",
+    optional(flag),
+  ),
   lastError: described("Latest error of any target, with the device's id.", optional(detail)),
   lastFailure: described(
     "Where that error happened.",

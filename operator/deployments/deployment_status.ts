@@ -6,6 +6,7 @@
 import { defined } from "../../contracts/core/defined.ts";
 import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { workloadProblems } from "../../contracts/containers/workload_rules.ts";
+import type { RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { type ConditionInput, nextConditions, stalledCondition } from "../../fleet/resources/conditions.ts";
 import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import type { DeviceState } from "../../fleet/devices/device_state.ts";
@@ -13,6 +14,9 @@ import { nextLastOutage } from "../../fleet/liveness/downtime.ts";
 import { isDeploymentOut } from "../../fleet/status/outages.ts";
 import { removalConditions } from "../../fleet/deployments/removal_advice.ts";
 import { rolloutConditions } from "../../fleet/rollout/conditions.ts";
+
+/** How long after the start of its rollout a deployment must be ready on a device to have run well, in ms. */
+const RUNS_WELL_AFTER_MS = 3_600_000;
 
 /** The inputs of a deployment's status. */
 export interface DeploymentStatusFacts extends Partial<DeploymentSurvey> {
@@ -35,9 +39,7 @@ export function nextDeploymentStatus(
 ): FleetDeploymentStatus {
   const { counts: { targets, ready, failed, pending, waiting }, generation, nowMs } = facts;
   const { bestState = "up", unhealthy = 0 } = facts;
-  // `hasRun` says that some version of the deployment was once stable. Keep it from the previous status, because
-  // `lastGoodGeneration` can disappear if that version later proves faulty.
-  const hasRun = previous?.hasRun === true || facts.given?.lastGoodGeneration !== undefined;
+  const hasRun = hasRunWell(previous, facts);
   const isOut = isDeploymentOut({ down: unhealthy, targets, hasRun, bestState });
   const last = facts.tally?.lastFailure;
   return defined({
@@ -60,6 +62,20 @@ export function nextDeploymentStatus(
     conditions: nextConditions(previous?.conditions, deploymentConditions(facts), nowMs, generation),
     observedGeneration: generation,
   });
+}
+
+/**
+ * Whether the deployment has ever run well: a workload was stable, or was ready on some device an hour after its
+ * rollout began. Spare devices that are switched off can keep every workload from becoming stable.
+ */
+function hasRunWell(previous: FleetDeploymentStatus | undefined, { counts, given, nowMs }: DeploymentStatusFacts) {
+  // `lastGoodGeneration` disappears if its workload later proves faulty, so the previous verdict stands.
+  if (previous?.hasRun || given?.lastGoodGeneration !== undefined) return true;
+  const hasLasted = (ready = 0, rollout?: RolloutStatus) =>
+    ready > 0 && rollout !== undefined && nowMs - Date.parse(rollout.startedAt) >= RUNS_WELL_AFTER_MS;
+  // No event marks the end of the hour, so the next status may already be that of the outage. The previous status was
+  // true until now.
+  return hasLasted(counts.ready, given?.rollout) || hasLasted(previous?.ready, previous?.rollout);
 }
 
 function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {

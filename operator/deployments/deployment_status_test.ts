@@ -90,3 +90,29 @@ Deno.test("an unsupported selector is reported, and a condition keeps its time",
   assertEquals(second.conditions?.[0]?.lastTransitionTime, "2026-06-01T12:00:00.000Z");
   assertEquals(second.conditions?.[0]?.observedGeneration, 3);
 });
+
+Deno.test("a deployment that is not stable has run well once it is ready on a device an hour into its rollout", () => {
+  const startedAt = new Date(NOW_MS).toISOString();
+  const rollout = { identity: "0".repeat(64), rule: "AllAtOnce", startedAt, canaries: 0, canariesPassed: 0 } as const;
+  const statusAfter = (ms: number, ready: number, previous?: FleetDeploymentStatus) =>
+    nextDeploymentStatus(
+      previous,
+      facts({
+        nowMs: NOW_MS + ms,
+        counts: { targets: 4, ready, failed: 1 - ready, pending: 3, waiting: 0, due: 0 },
+        unhealthy: 1 - ready,
+        bestState: ready > 0 ? "up" : "down",
+        given: { rollout },
+      }),
+    );
+  const HOUR_MS = 3_600_000;
+  const [early, late] = [statusAfter(HOUR_MS - 1, 1), statusAfter(HOUR_MS, 1)];
+  assertEquals([early.hasRun, late.hasRun, statusAfter(HOUR_MS, 0).hasRun], [undefined, true, undefined]);
+
+  const isOutAfter = (ms: number, previous: FleetDeploymentStatus) =>
+    statusAfter(ms, 0, previous).outageSince !== undefined;
+  assertEquals(isOutAfter(2 * HOUR_MS, late), true);
+  // The operator writes no status while nothing happens, so the last one can be from the first hour.
+  assertEquals([isOutAfter(HOUR_MS - 1, early), isOutAfter(48 * HOUR_MS, early)], [false, true]);
+  assertEquals(isOutAfter(48 * HOUR_MS, statusAfter(HOUR_MS - 1, 0, early)), false);
+});

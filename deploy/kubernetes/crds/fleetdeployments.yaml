@@ -1104,7 +1104,7 @@ spec:
                       minimum: 0
                       maximum: 9007199254740991
                 hasRun:
-                  description: Whether any of its workloads has ever been stable.
+                  description: Whether a workload has ever been stable, or ready on a device an hour after its rollout began.
                   type: boolean
                 lastError:
                   description: Latest error of any target, with the device's id. Text, up to 1024 characters.
