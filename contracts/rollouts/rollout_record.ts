@@ -233,6 +233,8 @@ export type Cohort = {
   readonly displaced?: number;
 };
 
+const crash = object({ id: deviceId, at: instant, afterS: optional(integer(0)), lastAt: optional(instant) });
+
 /**
  * Decodes a rollout's record in `release-rollout`. Operators change it by compare-and-set, and send a device a change
  * only if the record allows it.
@@ -252,7 +254,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   content: optional(object({ name: shortText, since: optional(instant) })),
   inheritedHold: optional(shortText),
   stableAt: optional(instant),
-  crashes: optional(list(object({ id: deviceId, at: instant, afterS: optional(integer(0)) }), CRASHES_MAX)),
+  crashes: optional(list(crash, CRASHES_MAX)),
   outageAt: optional(instant),
   churnPercent: optional(integer(0, 100)),
   round: optional(object({
@@ -321,9 +323,10 @@ export type RolloutRecord = {
   readonly stableAt?: string;
   /**
    * The devices whose container crashes count against the change, until the observation ends. `afterS` is how many
-   * seconds a device had run the change before it crashed, up to an hour.
+   * seconds a device had run the change before it crashed, up to an hour. `lastAt` is when the device was last seen
+   * crashing, to within five minutes.
    */
-  readonly crashes?: { readonly id: string; readonly at: string; readonly afterS?: number }[];
+  readonly crashes?: { readonly id: string; readonly at: string; readonly afterS?: number; readonly lastAt?: string }[];
   /**
    * When devices were last seen crashing both with and without the change, to the minute. The field stays while they
    * may be recovering.

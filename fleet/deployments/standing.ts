@@ -236,6 +236,7 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
     // devices with differing labels, so present the device's groups as one more label.
     labels: part === "values" ? { ...labels, groups: view.source?.groups.join("+") ?? "" } : labels,
     isOnline,
+    onlineSinceMs: isOnline ? Date.parse(status.livenessSince) : undefined,
     isOnHold,
     toldAtMs: isSent && entry !== undefined
       ? Math.max(entry.receivedAtMs, workedAtMs, Date.parse(status?.livenessSince ?? "") || 0)

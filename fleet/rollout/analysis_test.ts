@@ -18,6 +18,7 @@ import {
 } from "../../testing/samples/rollout_samples.ts";
 import { type Analysis, analyze, LOOK_BACK_MS } from "./analysis.ts";
 import type { TakenChange } from "./change.ts";
+import { nextForgettingMs } from "./crashes.ts";
 import { SOON_AFTER_MS, type Target, UNNOTICED_MS } from "./target.ts";
 
 const silent = (minutes: number) => silentAfter(minutes * MINUTE_MS);
@@ -216,6 +217,48 @@ Deno.test("during a hold, a crash counts until the device has lasted twice as lo
   const comeback = { leftAtMs: tookAtMs, backAtMs, hourEndsMs: backAtMs + HOUR_MS, probationEndsMs: backAtMs };
   assertEquals([isHeld(10, 619.9, { comeback }), isHeld(10, 620, { comeback })], [true, false]);
   assertEquals(isHeld(10, 60, { stage: "underWay" }), true);
+});
+
+const DAY_MS = 24 * HOUR_MS;
+/** When a crash at the start of the rollout is forgotten. The time of a crash is recorded to within five minutes. */
+const FORGOTTEN_MS = DAY_MS + 5 * MINUTE_MS;
+const WELL = { ...DONE, onlineSinceMs: START_MS };
+
+/** Whether the rollout remembers that a device crashed at the start, after it has seen the device in these states. */
+function remembers(steps: [afterMs: number, state: Partial<Target>][], record: Partial<RolloutRecord> = {}): boolean {
+  let { crashes = [] } = analysisOf([[1, WELL, RESTARTED]], {}, 0);
+  for (const [afterMs, state] of steps) {
+    crashes = analysisOf([[1, state]], { ...record, crashes }, afterMs).crashes ?? [];
+  }
+  return crashes.length > 0;
+}
+
+Deno.test("a crash is forgotten after a day without another, unless the rollout is held", () => {
+  assertEquals([remembers([[DAY_MS, WELL]]), remembers([[FORGOTTEN_MS, WELL]])], [true, false]);
+  assertEquals(remembers([[9 * DAY_MS, WELL]], HELD), true);
+  const afterSecondCrash = (ms: number) =>
+    remembers([[20 * HOUR_MS, { ...WELL, ...RESTARTED }], [20 * HOUR_MS + ms, WELL]]);
+  assertEquals([afterSecondCrash(DAY_MS), afterSecondCrash(FORGOTTEN_MS)], [true, false]);
+});
+
+Deno.test("a crash is forgotten only once its device has been online for an hour", () => {
+  assertEquals(remembers([[9 * DAY_MS, { ...DONE, ...silent(120) }]]), true);
+  const backFor = (ms: number) => remembers([[3 * DAY_MS + ms, { ...DONE, onlineSinceMs: START_MS + 3 * DAY_MS }]]);
+  assertEquals([backFor(HOUR_MS - 1), backFor(HOUR_MS)], [true, false]);
+});
+
+Deno.test("a crash that an earlier operator recorded is remembered for another day, because more may have followed", () => {
+  const { crashes = [] } = analysisOf([[1, WELL]], { crashes: [{ id: "d0", at: instantAfter(0) }] }, 9 * DAY_MS);
+  const countAfter = (ms: number) => analysisOf([[1, WELL]], { crashes }, 9 * DAY_MS + ms).crashes?.length;
+  assertEquals([countAfter(DAY_MS), countAfter(FORGOTTEN_MS)], [1, undefined]);
+});
+
+Deno.test("a rollout knows when it next forgets a crash, because no event marks that time", () => {
+  const { crashes = [] } = analysisOf([[1, RESTARTED]], {}, 0);
+  const waitMs = (state: Partial<Target>, record: Partial<RolloutRecord>) =>
+    nextForgettingMs(openRecord(record), factsOf([[1, state]]).targets, START_MS);
+  assertEquals(waitMs(WELL, { crashes }), FORGOTTEN_MS);
+  assertEquals([waitMs(DEAD, { crashes }), waitMs(WELL, { crashes, ...HELD }), waitMs(WELL, {})], [null, null, null]);
 });
 
 Deno.test("an outage excuses the crashes that came with it, and no earlier ones", () => {

@@ -9,6 +9,7 @@ import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { probationAfter, SOON_AFTER_MS } from "../liveness/exposure.ts";
 import { hash, type Member } from "./sample.ts";
+import type { Target, Targets } from "./target.ts";
 
 export type Crashes = NonNullable<RolloutRecord["crashes"]>;
 type Crash = Crashes[number];
@@ -24,6 +25,13 @@ const OUTAGE_SPREAD_MS = 2 * CHECK_INTERVAL_MS;
 const RECOVERY_MS = 600_000;
 /** How often a rollout records that an outage is still going on (in its `outageAt` field), in ms. */
 const OUTAGE_NOTE_MS = 60_000;
+/**
+ * How long a device must go without a crash before its crashes are forgotten, in ms. Spare devices that are switched
+ * off can keep a rollout open for months, and unrelated crashes would otherwise add up until they hold it.
+ */
+const FORGOTTEN_AFTER_MS = 86_400_000;
+/** A crash's `lastAt` is rounded down to a multiple of this many ms, so that crash loops seldom rewrite the record. */
+const LAST_CRASH_STEP_MS = 300_000;
 
 /**
  * Returns when an outage was last seen. Returns undefined if that was `RECOVERY_MS` ago or more. Devices take a while
@@ -42,7 +50,8 @@ export function precedesOutage(atMs: number, outageSinceMs = Infinity): boolean 
 
 /**
  * Updates the list of devices that have crashed during a rollout. A device leaves the list if an outage explains its
- * crash, or if another change, such as a corrected secret, may have cured it (see {@link countingCrash}).
+ * crash, or if another change, such as a corrected secret, may have cured it (see {@link countingCrash}). While
+ * nothing holds the rollout, a device also leaves the list after a day without a crash (see {@link forgottenAtMs}).
  *
  * @param outageSinceMs The start of a current or recent outage: a period in which unchanged devices crash too
  */
@@ -56,10 +65,45 @@ export function nextCrashes(
   const isHeld = hold?.reason === "DevicesRestarting";
   const crashes: Crashes = [];
   for (const member of changed) {
-    const crash = countingCrash(member, earlierCrashes.get(member[0]), isHeld, nowMs);
-    if (crash !== undefined && precedesOutage(Date.parse(crash.at), outageSinceMs)) crashes.push(crash);
+    const [id, target] = member;
+    const counting = countingCrash(member, earlierCrashes.get(id), isHeld, nowMs);
+    if (counting === undefined || !precedesOutage(Date.parse(counting.at), outageSinceMs)) continue;
+    const crash = withLastCrash(counting, target, nowMs);
+    if (hold !== undefined || nowMs < forgottenAtMs(crash, target)) crashes.push(crash);
   }
   return crashes.sort((a, b) => sampleRankOf(a.id) - sampleRankOf(b.id)).slice(0, CRASHES_MAX);
+}
+
+/**
+ * Notes in `lastAt` that the device is crashing now. An earlier operator recorded only a device's first crash, so a
+ * crash without `lastAt` is treated as if another had just followed.
+ */
+function withLastCrash(crash: Crash, { fault, isOnline }: Target, nowMs: number): Crash {
+  const isCrashing = isOnline && fault === "crash";
+  if (!isCrashing && crash.lastAt !== undefined) return crash;
+  return { ...crash, lastAt: instantAt(nowMs - nowMs % LAST_CRASH_STEP_MS) };
+}
+
+/**
+ * Returns when a device's crashes are forgotten, or infinity while the device is offline. The device must have been
+ * online for the last hour, because a weekend in which it was switched off does not show that the crashes have ended.
+ */
+function forgottenAtMs(
+  { at, lastAt = at }: Crash,
+  { onlineSinceMs = Infinity }: Pick<Target, "onlineSinceMs">,
+): number {
+  return Math.max(Date.parse(lastAt) + LAST_CRASH_STEP_MS + FORGOTTEN_AFTER_MS, onlineSinceMs + SOON_AFTER_MS);
+}
+
+/** The ms until the rollout forgets the next crash, or null if no crash is due to be forgotten. */
+export function nextForgettingMs(
+  { crashes = [], hold }: RolloutRecord,
+  targets: Targets,
+  nowMs: number,
+): number | null {
+  if (hold !== undefined) return null;
+  const firstMs = Math.min(...crashes.map((crash) => forgottenAtMs(crash, targets.get(crash.id) ?? {})));
+  return firstMs === Infinity ? null : Math.max(0, firstMs - nowMs);
 }
 
 /**

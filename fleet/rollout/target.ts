@@ -65,6 +65,8 @@ export interface Target {
   readonly cohort: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly isOnline: boolean;
+  /** Since when the device has been online without a break. Only deployments set it, as they do `hasRestarted`. */
+  readonly onlineSinceMs?: number | undefined;
   readonly isOnHold: boolean;
   /**
    * Whether the device must wait for its change window, the hours in which changes are allowed. See

@@ -37,7 +37,9 @@ export function adjustRecordForClockStep(record: RolloutRecord, byMs: number, no
     cohorts: cohorts?.map(({ passedAt, soaks, ...cohort }) =>
       defined({ ...cohort, soaks: soaks.map(adjustSoak), passedAt: passedAt && adjustInstant(passedAt, byMs) })
     ),
-    crashes: crashes?.map((crash) => ({ ...crash, at: adjustInstant(crash.at) })),
+    crashes: crashes?.map(({ at, lastAt, ...crash }) =>
+      defined({ ...crash, at: adjustInstant(at), lastAt: lastAt && adjustInstant(lastAt, byMs) })
+    ),
     doubtedAt: doubtedAt && adjustInstant(doubtedAt, byMs),
     outageAt: outageAt && adjustInstant(outageAt, byMs),
     stableAt: stableAt && adjustInstant(stableAt, byMs),

@@ -29,6 +29,7 @@ import { retirementText } from "../../fleet/rollout/canaries.ts";
 import type { Change, RolloutFacts, TakenChange } from "../../fleet/rollout/change.ts";
 import { listedIn, placesOf } from "../../fleet/rollout/gate.ts";
 import { outcomeOf, type RolloutOutcome } from "../../fleet/rollout/rollout_history.ts";
+import { nextForgettingMs } from "../../fleet/rollout/crashes.ts";
 import { holdRule } from "../../fleet/rollout/holds.ts";
 import { currentRollout } from "../../fleet/rollout/recovery.ts";
 import { isRolloutOf, nextRollout, rolloutSummary } from "../../fleet/rollout/rollout.ts";
@@ -236,6 +237,7 @@ export class Rollouts<R extends StagedResource> {
       nextStepMs(record, facts, pollMs),
       dueBackMs,
       nextOverdueRebootMs(facts),
+      nextForgettingMs(record, targets, nowMs),
       await afterwards?.() ?? null,
     );
   }
