@@ -54,6 +54,11 @@ function silentSiteFinding({ counts, isUrgent, pattern, silent, site }: SilentSi
       advice: "They went off as usual, so check whether the site is open, then its power and network",
     },
     apart: { what: "are silent", advice: "No device there is online, so check the site's power and network" },
+    packed: {
+      what: "are silent",
+      advice: "Most fell silent within a day of their enrollment. Unless they are packed for shipping, " +
+        "check the site's power and network",
+    },
   }[pattern];
   return {
     code: "SiteSilent",
@@ -124,15 +129,19 @@ function fleetSilenceFinding(outages: Outages, view: FleetView, nowMs: number): 
 /** Reports that all intermittent devices stay away, unless the whole fleet is reported as silent. */
 function intermittentFinding({ intermittent, isTotal }: Outages, nowMs: number): Finding | undefined {
   if (intermittent === undefined || isTotal) return undefined;
-  const { isUrgent, sinceMs } = intermittent;
+  const { isOverdue, isUrgent, sinceMs } = intermittent;
+  const hold = shell`fleetctl device hold NAME --until 30d --reason unused`;
   return {
     code: "DevicesSilent",
     urgent: isUrgent,
     subject: "fleet",
     what: `No device labeled ${INTERMITTENT} has been online for ${age(nowMs - sinceMs)}`,
-    why: ["Unless they are all out of use, check their mobile carrier, and whether NATS is reachable from outside"],
+    why: [
+      "Unless they are all out of use, check their mobile carrier, and whether NATS is reachable from outside",
+      `If they are out of use, put them on hold until they return: ${hold}`,
+    ],
     since: instantOf(sinceMs),
-    next: isUrgent ? CATCHES_UP : `${CATCHES_UP}. This becomes urgent after four days`,
+    next: isOverdue ? CATCHES_UP : `${CATCHES_UP}. This becomes urgent after four days`,
     command: shell`fleetctl get devices`,
   };
 }

@@ -46,8 +46,11 @@ export interface SilentSite {
    * * `together`: within a few minutes.
    * * `late`: most were switched off at their usual hour, and have not come back.
    * * `apart`: at different times, and no device of the site is online.
+   * * `packed`: as `apart`, but most within a day of their enrollment, as when they are packed for a new shop.
    */
-  readonly pattern: "together" | "late" | "apart";
+  readonly pattern: "together" | "late" | "apart" | "packed";
+  /** Whether the outage is between 10 minutes and 12 hours old. */
+  readonly isRecent: boolean;
   readonly isUrgent: boolean;
 }
 
@@ -61,6 +64,8 @@ export interface DownSite {
 export interface IntermittentSilence {
   /** When the last of them went offline. */
   readonly sinceMs: number;
+  /** Whether they have been away for longer than a long weekend explains. That is urgent for 12 hours. */
+  readonly isOverdue: boolean;
   readonly isUrgent: boolean;
 }
 
@@ -71,7 +76,7 @@ export interface Outages {
   readonly burst: Burst | undefined;
   /**
    * How many of the devices that went silent together (`burst`) no single site's outage can explain. It is their number
-   * minus the largest part of them that belongs to one site with an urgent outage.
+   * minus the largest part of them that belongs to one site with a recent outage.
    */
   readonly scattered: number;
   /** Whether so many devices went silent across sites that the control plane is the likely cause. */
@@ -92,7 +97,7 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
     const windowMs = SITE_SILENT_WINDOW_MS + (counts.silenceLags.lastMs ?? 0);
     const silence = siteSilence(counts, windowMs, nowMs);
     if (silence !== undefined) {
-      silentSites.push({ site, counts, ...silence });
+      silentSites.push({ site, counts, ...silence, isUrgent: silence.isRecent && silence.pattern !== "packed" });
       continue;
     }
     const newlySilent = counts.silences.largestBurst(windowMs, fromMs, toMs)?.count ?? 0;
@@ -112,14 +117,14 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
   };
 }
 
-type SiteSilence = Omit<SilentSite, "site" | "counts">;
+type SiteSilence = Omit<SilentSite, "site" | "counts" | "isUrgent">;
 
-/** Detects that a site is silent. If two patterns fit, it prefers an urgent one, and then the sudden one. */
+/** Detects that a site is silent. If two patterns fit, it prefers a recent one, and then the sudden one. */
 function siteSilence(site: StateCounts, windowMs: number, nowMs: number): SiteSilence | undefined {
   const sudden = suddenSilence(site, windowMs, nowMs);
-  if (sudden?.isUrgent) return sudden;
+  if (sudden?.isRecent) return sudden;
   const complete = completeSilence(site, nowMs);
-  if (complete?.isUrgent) return complete;
+  if (complete?.isRecent) return complete;
   return sudden ?? complete;
 }
 
@@ -130,8 +135,8 @@ function suddenSilence(site: StateCounts, windowMs: number, nowMs: number): Site
   const isLate = 2 * site.usualReturns.size > silent.count;
   if (isLate && silent.lastMs > nowMs) return undefined;
   const ageMs = nowMs - silent.firstMs;
-  const isUrgent = ageMs >= SILENCE_URGENT_AFTER_MS && ageMs <= SILENCE_URGENT_FOR_MS;
-  return { silent, pattern: isLate ? "late" : "together", isUrgent };
+  const isRecent = ageMs >= SILENCE_URGENT_AFTER_MS && ageMs <= SILENCE_URGENT_FOR_MS;
+  return { silent, pattern: isLate ? "late" : "together", isRecent };
 }
 
 /**
@@ -147,7 +152,8 @@ function completeSilence(site: StateCounts, nowMs: number): SiteSilence | undefi
   // off for long, so it must not interrupt an alert.
   const justLeft = site.silences.countBetween(toMs + 1, nowMs) - site.usualReturns.countBetween(toMs + 1, nowMs);
   if (justLeft > 0) return undefined;
-  return { silent, pattern: "apart", isUrgent: nowMs - silent.lastMs <= SILENCE_URGENT_FOR_MS };
+  const pattern = 2 * site.packed > site.silences.size ? "packed" : "apart";
+  return { silent, pattern, isRecent: nowMs - silent.lastMs <= SILENCE_URGENT_FOR_MS };
 }
 
 function isMostOf(site: StateCounts, count: number): boolean {
@@ -155,8 +161,8 @@ function isMostOf(site: StateCounts, count: number): boolean {
 }
 
 function countScattered({ count, firstMs, lastMs }: Burst, sites: readonly SilentSite[]): number {
-  const urgentSites = sites.filter(({ isUrgent }) => isUrgent);
-  const explained = urgentSites.map(({ counts }) => counts.silences.countBetween(firstMs, lastMs));
+  const recentSites = sites.filter(({ isRecent }) => isRecent);
+  const explained = recentSites.map(({ counts }) => counts.silences.countBetween(firstMs, lastMs));
   return count - explained.reduce((a, b) => Math.max(a, b), 0);
 }
 
@@ -171,7 +177,9 @@ function intermittentSilence(fleet: StateCounts, nowMs: number): IntermittentSil
   if (hasOthers && devices < URGENT_DEVICES_MIN) return undefined;
   const sinceMs = lastDepartureMs(fleet);
   if (nowMs - sinceMs < ALL_AWAY_REPORTED_AFTER_MS) return undefined;
-  return { sinceMs, isUrgent: nowMs - sinceMs >= ALL_AWAY_URGENT_AFTER_MS };
+  const overdueMs = nowMs - sinceMs - ALL_AWAY_URGENT_AFTER_MS;
+  const isOverdue = overdueMs >= 0;
+  return { sinceMs, isOverdue, isUrgent: isOverdue && overdueMs <= SILENCE_URGENT_FOR_MS };
 }
 
 /** How many devices the findings about silence cover. Intermittent devices count early if they all stay away. */

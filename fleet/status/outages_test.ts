@@ -142,6 +142,36 @@ Deno.test("a site that went silent earlier does not explain devices that fall si
   assertEquals(codes, ["DevicesSilent!"]);
 });
 
+/** The findings about one online device, and a shop whose devices fell silent some minutes after their enrollment. */
+async function newShopFindings(tills: [silentMinutes: number, enrolledMinutesBefore: number][], online = 1) {
+  const fleet = await fleetOf([online, {}], ...tills.map(([minutes]): Devices => [1, silentFor(minutes), SHOP]));
+  const { view } = await readFleetView(fleet.access);
+  for (const [index, [minutes, before]] of tills.entries()) {
+    const name = `g${index + 1}-1`;
+    const device = await fleet.store.get("Device", name);
+    assert(device !== null);
+    const creationTimestamp = ago((minutes + before) * MINUTE_MS);
+    view.putDevice(name, { ...device, metadata: { ...device.metadata, creationTimestamp } });
+  }
+  return checkedReport(view, FLEET_NOW_MS).findings.map(({ code, urgent }) => urgent ? `${code}!` : code);
+}
+
+Deno.test("a site whose devices fell silent one by one can wait if most did so within a day of their enrollment", async () => {
+  const findingsAfter = (...enrolled: number[]) =>
+    newShopFindings(enrolled.map((minutes, index) => [20 + 10 * index, minutes]));
+  // The devices fell silent within an hour, so they would page for the whole fleet if the site did not explain them.
+  assertEquals(await findingsAfter(20, 20, 20), ["SiteSilent"]);
+  assertEquals(await findingsAfter(DAY, DAY, DAY + 1), ["SiteSilent"]);
+  assertEquals(await findingsAfter(DAY, DAY + 1, DAY + 1), ["SiteSilent!"]);
+  assertEquals(await findingsAfter(20, 20, 9 * DAY, 9 * DAY), ["SiteSilent!"]);
+  assertEquals(await findingsAfter(-1, -1, -1), ["SiteSilent!"]);
+});
+
+Deno.test("new devices page if their site goes dark at once, or if the whole fleet is silent", async () => {
+  assertEquals(await newShopFindings([[20, 60], [21, 60], [22, 60]]), ["SiteSilent!"]);
+  assertEquals(await newShopFindings([[20, 60], [30, 60], [40, 60]], 0), ["DevicesSilent!", "SiteSilent"]);
+});
+
 Deno.test("single intermittent devices are listed after a week", async () => {
   assertEquals(await codesOf([9, silentFor(7 * DAY - 1), VEHICLE], [1, {}, VEHICLE]), []);
   assertEquals(await codesOf([9, silentFor(7 * DAY + 20), VEHICLE], [1, {}, VEHICLE]), ["DevicesSilent"]);
@@ -158,6 +188,16 @@ Deno.test("the absence of all intermittent devices can wait after a day, and is 
     assertEquals(await codesOf([2, silentFor(minutes), VEHICLE], [1, {}]), []);
   }
   assert(!(await codesOf([9, silentFor(3 * DAY), VEHICLE], [1, silentFor(30 * DAY)])).includes("DevicesSilent!"));
+});
+
+Deno.test("the page for intermittent devices ends after 12 hours, unless the whole fleet is silent", async () => {
+  const awayFor = (minutes: number): Devices => [3, silentFor(minutes), VEHICLE];
+  assertEquals(await codesOf(awayFor(4.5 * DAY), [1, {}]), ["DevicesSilent!"]);
+  assertEquals(await codesOf(awayFor(30 * DAY)), ["DevicesSilent!"]);
+  const { findings: [finding] } = await reportOn(await fleetOf(awayFor(4.5 * DAY + 1), [1, {}]));
+  assertEquals([finding?.urgent, finding?.next], [false, "Each device catches up by itself when it reconnects"]);
+  assertStringIncludes(finding?.why.join() ?? "", "fleetctl device hold NAME --until");
+  assertEquals(await codesOf([3, { ...silentFor(4 * DAY), ...ON_HOLD }, VEHICLE], [1, {}]), []);
 });
 
 Deno.test("an intermittent device does not delay the page when the other devices fall silent too", async () => {

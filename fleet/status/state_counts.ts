@@ -14,6 +14,9 @@ import { isIntermittent } from "../liveness/intermittent.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
 import { Timeline } from "../rollout/timeline.ts";
 
+/** A device that goes offline within this many ms of its enrollment has probably been packed for shipping. */
+const PACKED_WITHIN_MS = 86_400_000;
+
 export type DevicesByState = Readonly<Record<DeviceState, number>>;
 
 export class StateCounts {
@@ -29,6 +32,8 @@ export class StateCounts {
    * hold or marked as intermittent.
    */
   readonly silences = new Timeline();
+  /** How many of the devices in `silences` fell silent within a day of their enrollment. */
+  packed = 0;
   /**
    * When each device that is routinely switched off, such as overnight, is due back. `silences` has these devices too.
    */
@@ -57,6 +62,9 @@ export class StateCounts {
     if (fromMs === undefined || state === "down") return;
     if (excuse === "intermittent") return this.intermittentReturns.add(fromMs, by);
     this.silences.add(fromMs, by);
+    // The time is negative for a device that was already silent when its resource was imported.
+    const enrolledForMs = fromMs - Date.parse(device.metadata.creationTimestamp);
+    if (enrolledForMs >= 0 && enrolledForMs <= PACKED_WITHIN_MS) this.packed += by;
     if (excuse === "usualHours") this.usualReturns.add(fromMs, by);
     // A site's devices are normally switched on one after another. If the site fails overnight, they therefore become
     // overdue at different times. Allow for that spread, so that their silence is still recognized as one outage.

@@ -20,7 +20,9 @@ export const FLEET_GAUGES = {
   newly_silent_devices: metric("Devices that recently fell silent together, beyond those of one site."),
   off_as_usual_devices: metric("Silent devices that are off at their usual hours."),
   all_devices_silent: metric("Whether no device is online, although some should be."),
-  intermittent_devices_silent: metric("Whether no intermittent device has been online for four days."),
+  intermittent_devices_silent: metric(
+    "Whether no intermittent device has been online for four days. It returns to 0 after 12 hours.",
+  ),
   silent_sites: metric("Sites where most devices recently fell silent."),
   down_sites: metric("Sites where an application has been down on most devices for 15 minutes."),
   site_silent: metric("1 for each of the latest 100 silent sites.", "site"),
