@@ -48,7 +48,11 @@ export type SecretVersion = SecretStamp & { readonly version: string; readonly i
  */
 export type StoredSecret = SecretRef & {
   readonly schema: number;
-  readonly versions: readonly (SecretVersion & { readonly value: SecretValue })[];
+  readonly versions: readonly (SecretVersion & {
+    readonly value: SecretValue;
+    /** Set if the value was the latest for over a day, before it was set again or restored at `setAt`. */
+    readonly hasLasted?: boolean;
+  })[];
   /** The random key from which new versions are derived. Earlier releases write none. */
   readonly versionKey?: string;
   /**
@@ -66,6 +70,7 @@ const version = object({
   version: secretVersion,
   ...stamp,
   isRestored: optional(flag),
+  hasLasted: optional(flag),
   value: object({
     base64: optional(secretBase64),
     username: optional(registryUser),

@@ -116,6 +116,16 @@ function tryDecode<T>(decoder: Decoder<T>, bytes: Uint8Array, bucket: BucketName
 
 type Version = StoredSecret["versions"][number];
 
+/** A value that was the latest for longer than this many ms was probably in use, even if it never became stable. */
+const LASTED_AFTER_MS = 86_400_000;
+
+/** Whether one of a secret's earlier values was once the latest for over a day. */
+function hasLasted(version: Version, { versions }: StoredSecret): boolean {
+  const successor = versions[versions.indexOf(version) - 1];
+  if (successor === undefined) return false;
+  return version.hasLasted ?? Date.parse(successor.setAt) - Date.parse(version.setAt) > LASTED_AFTER_MS;
+}
+
 /**
  * Returns the secret with `fresh` as its current value, or the same object if nothing changes. A value that is still in
  * the history gets its old version id back, so devices that still have it do not restart their containers.
@@ -126,11 +136,23 @@ export function withValue(secret: StoredSecret, fresh: Version, good: ReadonlySe
   const same = secret.versions.find(({ value }) => canonicalJson(value) === canonicalJson(fresh.value));
   if (same !== undefined && same === secret.versions[0]) return secret;
   const earlier = secret.versions.filter((one) => one !== same);
-  const dropped = earlier.length < SECRET_VERSIONS_MAX
-    ? undefined
-    : earlier.findLast(({ version }) => !good.has(version)) ?? earlier.at(-1);
-  const latest = { ...fresh, version: same?.version ?? fresh.version };
+  const dropped = earlier.length < SECRET_VERSIONS_MAX ? undefined : leastNeeded(secret, good);
+  const latest = same === undefined ? fresh : reused(same, secret, fresh);
   return defined({ ...secret, versions: [latest, ...earlier.filter((one) => one !== dropped)], removal: undefined });
+}
+
+/** Chooses the value that a full history drops: the oldest that is unproven, and if possible one that did not last. */
+function leastNeeded(secret: StoredSecret, good: ReadonlySet<string>): Version | undefined {
+  const { versions } = secret;
+  const unproven = versions.filter(({ version }) => !good.has(version));
+  const brief = unproven.filter((one) => one !== versions[0] && !hasLasted(one, secret));
+  return brief.at(-1) ?? unproven.at(-1) ?? versions.at(-1);
+}
+
+/** Gives an earlier value of `secret` a new stamp, so that it can become the latest again. */
+function reused(earlier: Version, secret: StoredSecret, { author, setAt }: SecretStamp): Version {
+  const { value, version } = earlier;
+  return defined({ version, value, setAt, author, hasLasted: hasLasted(earlier, secret) || undefined });
 }
 
 /**
@@ -154,8 +176,11 @@ export function rollBackSecret(
   const [latest, ...earlier] = secret.versions;
   const [target, ...rest] = earlier.slice(Math.max(0, earlier.findIndex(({ version }) => good.has(version))));
   if (target === undefined) return defined({ ...markDeleted(secret, stamp), undone: latest?.version });
-  return {
-    ...secret,
-    versions: [{ version: target.version, value: target.value, ...stamp, isRestored: true }, ...rest],
-  };
+  return { ...secret, versions: [{ ...reused(target, secret, stamp), isRestored: true }, ...rest] };
+}
+
+/** Whether rolling `secret` back to `next` also discards an earlier value that was the latest for over a day. */
+export function discardsLastingValue(secret: StoredSecret, next: StoredSecret): boolean {
+  const kept = new Set(next.versions.map(({ version }) => version));
+  return secret.versions.some((one) => !kept.has(one.version) && hasLasted(one, secret));
 }

@@ -16,7 +16,7 @@ import { ageOf } from "../../../fleet/display/format.ts";
 import { offlineTargetsText } from "../../../fleet/kinds/staged.ts";
 import { holdRule } from "../../../fleet/rollout/holds.ts";
 import { secretText, withoutValues } from "../../../fleet/secrets/catalog.ts";
-import { markDeleted, rollBackSecret } from "../../../fleet/secrets/secret_store.ts";
+import { discardsLastingValue, markDeleted, rollBackSecret } from "../../../fleet/secrets/secret_store.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { decodeArgument, outputOption, type OutputOptions } from "../../arguments.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange, requireConfirmation } from "../../changes/question.ts";
@@ -53,6 +53,8 @@ const UNDO_HELP = `
 If the secret has no earlier value, the command removes the secret. A device then uses another value that
 applies to it, such as its group's, or a Podman secret that was created on the device. If there is neither,
 its containers fail until you set the secret again.
+The command discards all values after the one that it restores. If an earlier one of them was the latest
+for over a day, the command needs a confirmation or --yes.
 
 Examples:
   fleetctl secret undo db-password --group edge`;
@@ -194,7 +196,14 @@ async function undoCommand(options: Change, context: CommandContext, signal: Abo
     const text = `the ${secretText(options.ref)} has no earlier value, so this undo removes it, also from the devices`;
     await note(context.terminal, `warning: ${text}`);
   }
-  return await review("undo", next, replace, options, context, signal);
+  const isRisky = discardsLastingValue(secret, next);
+  if (isRisky) {
+    const effect = "also discards an earlier value that was the latest for over a day";
+    const advice = "to return to that value, run 'fleetctl secret set' with it";
+    requireConfirmation(`undo ${secretText(options.ref)}`, `it ${effect}; ${advice}`, options, context.terminal);
+    await note(context.terminal, `warning: this undo ${effect}; ${advice}`);
+  }
+  return await review("undo", next, replace, { ...options, alwaysAsks: isRisky }, context, signal);
 }
 
 async function deleteCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
@@ -212,17 +221,17 @@ const DONE = { set: "set", undo: "undone", delete: "deleted" };
 
 /**
  * Shows the effect of changing a secret, and then stores the change. A script gets no confirmation prompt, but needs
- * `--yes` to delete a secret that is in use.
+ * `--yes` to delete a secret that is in use. With `alwaysAsks`, a terminal gets the prompt even if no device changes.
  */
 async function review(
   verb: keyof typeof DONE,
   next: StoredSecret,
   write: (next: StoredSecret) => Promise<void>,
-  options: Change,
+  options: Change & { readonly alwaysAsks?: boolean },
   context: CommandContext,
   signal: AbortSignal,
 ): Promise<ExitCode> {
-  const [{ dryRun, ref, wait, yes }, { fleet, terminal }] = [options, context];
+  const [{ alwaysAsks, dryRun, ref, wait, yes }, { fleet, terminal }] = [options, context];
   const action = `${verb} ${secretText(ref)}`;
   const isShown = dryRun || (!yes && (terminal.canAsk || verb === "delete"));
   const preview = isShown || wait ? await readPreview(next, context) : undefined;
@@ -235,7 +244,7 @@ async function review(
       );
       return EXIT.ok;
     }
-    if (touchesDevices) {
+    if (touchesDevices || alwaysAsks) {
       await sayAside(terminal, indentLines(lines));
       requireConfirmation(action, "it is in use", options, terminal);
       await confirmChange(`${action}?`, [], terminal);
