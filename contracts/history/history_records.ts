@@ -68,6 +68,7 @@ const rollout = {
   end: optional(object({ reason, at: instant })),
   good: optional(flag),
   died: optional(object({ at: instant, devices: list(deviceId, HISTORY_DEAD_MAX, 1) })),
+  heldBy: optional(reason),
   artifacts: optional(list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1)),
   podmanV0: optional(podmanV0),
 };
@@ -114,6 +115,11 @@ export type RolloutHistoryRecord = {
    * them did. The command `proceed` removes this field.
    */
   readonly died?: { readonly at: string; readonly devices: string[] };
+  /**
+   * The reason of the hold that stops the rollout, or that stopped it when it ended, such as `CanaryFailed`. Earlier
+   * operators did not record this.
+   */
+  readonly heldBy?: string;
   /** The agent binaries that a release rolled out. Earlier operators did not record them. */
   readonly artifacts?: ReleaseArtifact[];
   /**

@@ -41,6 +41,8 @@ export interface ActionField {
   readonly label: string;
   readonly hint?: string;
   readonly required?: true;
+  /** Set if the user does not type the value, but picks it with a button after the command has asked for a choice. */
+  readonly chosen?: true;
   /** Whether each comma-separated value becomes an argument of its own. */
   readonly repeats?: true;
   /**
@@ -69,6 +71,9 @@ export interface Action<R = never> {
 function deleteAction(kind: ResourceKind, effect: string): Action<unknown> {
   return { command: `delete ${KINDS[kind].singular}`, label: "Delete", effect, destructive: true };
 }
+
+/** The generation that an undo goes back to, if the last stable version is not the only choice. */
+export const UNDO_GENERATION: ActionField = { name: "to", label: "Generation", chosen: true };
 
 function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
   const { attemptNoun, contentNoun, noun } = STAGED[kind];
@@ -105,8 +110,9 @@ function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
     {
       command: `${noun} undo`,
       label: "Undo",
-      effect: `It rolls back to its last stable ${contentNoun}, and a pause ends.` +
+      effect: `It rolls back to an earlier ${contentNoun}, and a pause ends.` +
         whileRemovalWaits("it gets its targets back instead"),
+      fields: [UNDO_GENERATION],
       destructive: true,
       applies: ({ metadata }) => resourceIdentity(metadata).generation > 1,
     },

@@ -4,10 +4,13 @@
  *
  * @module
  */
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
+import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
+import { readSkippedVersion } from "../../fleet/history/served_versions.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";
-import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
+import type { ResourceOf, StagedResource } from "../../fleet/ports/resource_store.ts";
 import {
   type Action,
   type ActionField,
@@ -17,6 +20,7 @@ import {
   type RunCommand,
   shellText,
   START_RUN,
+  UNDO_GENERATION,
 } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
 import { copyable, lines } from "../parts/blocks.ts";
@@ -61,7 +65,8 @@ export async function actionPage(
   const submit = (text: string, style: string, inputs: MarkupContent) =>
     h`<form method="post">${inputs}<p class="controls">
       <button class="button ${style}">${text}</button><a class="button" href="${back}">Cancel</a></p></form>`;
-  const inputForm = fields.length > 0 && submit("Preview", "primary", fields.map((field) => input(field, form)));
+  const typed = fields.filter(({ chosen }) => !chosen);
+  const inputForm = typed.length > 0 && submit("Preview", "primary", typed.map((field) => input(field, form)));
   const failure = (text: string) =>
     dialog(422, "That did not work", what, output(text), inputForm || h`<a class="button" href="${back}">Back</a>`);
 
@@ -75,9 +80,15 @@ export async function actionPage(
       ? dialog(200, "Done", what, output(text), h`<a class="button primary" href="${next}">Continue</a>`)
       : failure(text);
   }
-  const devices = live.isLoaded && live.oldSinceMs === undefined ? live.devices() : undefined;
+  const devices = cachedDevices(live);
   const preview = noDryRun ? { ok: true, text: "" } : await run({ ...line("--dry-run"), devices });
-  if (!preview.ok) return failure(preview.text);
+  if (!preview.ok) {
+    const isOpenUndo = resource && isStaged(resource) && fields.includes(UNDO_GENERATION) &&
+      !form.get(UNDO_GENERATION.name);
+    const choices = isOpenUndo && await undoChoices(visit, resource, back);
+    if (!choices) return failure(preview.text);
+    return dialog(200, `${what}?`, "Choose the generation to go back to.", output(preview.text), choices);
+  }
   const answers = [...fields.map(({ name }) => [name, form.get(name)] as const), [
     "confirmed",
     confirmationStamp(resource),
@@ -94,6 +105,29 @@ export async function actionPage(
     h`<p>${copyable(shellText(line().argv))}</p>`,
     submit(`Yes, ${label.toLowerCase()}`, destructive ? "primary danger" : "primary", answers),
   );
+}
+
+/**
+ * Renders a button for each of the two generations between which `undo` makes the user choose. Returns undefined if
+ * there is no such choice, or if the undo would also restore targets, which can lead it to another generation.
+ */
+async function undoChoices({ live }: Visit, resource: StagedResource, back: string): Promise<MarkupContent> {
+  const { fleet } = live;
+  const { lastGood } = await readRollbackTargets(resource, fleet);
+  if (lastGood === undefined || isRemovalPending(resource)) return undefined;
+  const readDevices = async () => cachedDevices(live) ?? await fleet.store.list("Device");
+  const { found: skipped } = await readSkippedVersion(resource, lastGood, fleet, readDevices);
+  if (skipped === undefined) return undefined;
+  const choice = (generation: number, remark: string) =>
+    h`<button class="button" name="${UNDO_GENERATION.name}" value="${generation}">Generation ${generation}, ${remark}…</button>`;
+  return h`<form method="post"><p class="controls">
+    ${choice(skipped.generation, "the newer one")}${choice(lastGood.generation, "the stable one")}
+    <a class="button" href="${back}">Cancel</a></p></form>`;
+}
+
+/** The devices in the dashboard's cache, unless the cache is incomplete or out of date. */
+function cachedDevices(live: Visit["live"]): Device[] | undefined {
+  return live.isLoaded && live.oldSinceMs === undefined ? live.devices() : undefined;
 }
 
 function dialog(status: NonNullable<Page["status"]>, title: string, lead: string, ...content: MarkupContent[]): Page {

@@ -1,6 +1,6 @@
 /**
  * Finds the version that an undo would restore. The undo command and the hints that suggest it share this code, so a
- * hint never suggests an undo that would be refused.
+ * hint never suggests an undo that has no version to return to.
  *
  * @module
  */

@@ -9,7 +9,7 @@ import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { isRefusal } from "../resources/conditions.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import type { Change, RolloutFacts } from "./change.ts";
-import { wentWell } from "./rollout_history.ts";
+import { lineageOf, wentWell } from "./rollout_history.ts";
 
 /**
  * Returns the rollout summary from a resource's status. An old `fleet-operator` wrote no summary, and sent each change
@@ -58,15 +58,8 @@ export function withPhase(
  */
 export function stableFromHistory(records: readonly RolloutHistoryRecord[], present?: string): RolloutHistoryRecord[] {
   const oldestFirst = records.toSorted((a, b) => a.generation - b.generation);
-  const path: string[] = [];
-  const versions = oldestFirst.map(({ version }) => version);
-  for (const version of present === undefined ? versions : [...versions, present]) {
-    const known = path.indexOf(version);
-    if (known === -1) path.push(version);
-    else path.length = known + 1;
-  }
   const good = new Map(oldestFirst.filter(wentWell).map((record) => [record.version, record]));
-  return path.flatMap((version) => good.get(version) ?? []).reverse();
+  return lineageOf(records, present).flatMap(({ version }) => good.get(version) ?? []).reverse();
 }
 
 /**

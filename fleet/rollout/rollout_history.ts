@@ -46,6 +46,8 @@ export interface RolloutOutcome {
    */
   readonly died?: RolloutHistoryRecord["died"];
   readonly acceptedAt?: string | undefined;
+  /** The reason of the hold that stops the rollout now. */
+  readonly heldBy?: string | undefined;
 }
 
 /** A release or deployment, and how many of its devices were in each state at one moment. */
@@ -61,7 +63,8 @@ export function outcomeOf(record: RolloutRecord, facts: RolloutFacts): RolloutOu
   const diedAtMs = (id: string) => facts.targets.get(id)?.silentSinceMs ?? facts.targets.get(id)?.tookAtMs ?? 0;
   const at = new Date(dead.reduce((last, id) => Math.max(last, diedAtMs(id)), 0)).toISOString();
   const died = dead.length === 0 ? undefined : { at, devices: dead.slice(0, HISTORY_DEAD_MAX) };
-  return { startMs: Date.parse(record.startedAt), verdict: verdictOn(record), died, acceptedAt: record.proceededAt };
+  const { hold, proceededAt: acceptedAt, startedAt } = record;
+  return { startMs: Date.parse(startedAt), verdict: verdictOn(record), died, acceptedAt, heldBy: hold?.reason };
 }
 
 /**
@@ -149,10 +152,10 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   for (const snapshot of snapshots) {
     const known = rolloutOf(snapshot.resource, records);
     const furthest = known === undefined || shouldReplaceCounts(snapshot, known) ? recordOf(snapshot, known) : known;
-    const { resource: { spec: { artifacts, podmanV0 } }, verdict } = snapshot;
+    const { resource: { spec: { artifacts, podmanV0 } }, heldBy, verdict } = snapshot;
     const good = verdict === undefined ? furthest.good : verdict === "good";
     // The artifacts and the workload are always copied from the spec, so that the record has the latest URLs.
-    const next = withDeaths(defined({ ...furthest, good, artifacts, podmanV0 }), snapshot);
+    const next = withDeaths(defined({ ...furthest, good, heldBy, artifacts, podmanV0 }), snapshot);
     records[known === undefined ? records.length : records.indexOf(known)] = next;
     // When a person accepts failures with the `proceed` command, that also covers earlier tries of the same version.
     for (const [index, record] of records.entries()) {
@@ -172,6 +175,34 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
     const reason = record === present ? "Replaced" : cause;
     return { ...open, end: end ?? { reason, at: new Date(nowMs).toISOString() } };
   });
+}
+
+/** A version, and its rollouts since it was last applied anew, oldest first. A retry or a return adds a rollout. */
+interface Ancestor {
+  readonly version: string;
+  readonly rollouts: RolloutHistoryRecord[];
+}
+
+/**
+ * Lists the versions that have led to the present one, oldest first, without those that somebody has undone. Going back
+ * to an earlier version undoes the versions in between. For example, after A, B, A and C, the list has A and C.
+ *
+ * @param records The history of one resource, in any order
+ * @param present The version in the resource's spec, which may have no record yet. It is last in the list
+ */
+export function lineageOf(records: readonly RolloutHistoryRecord[], present?: string): Ancestor[] {
+  const lineage: Ancestor[] = [];
+  const goTo = (version: string): Ancestor => {
+    const ancestor = lineage.find((one) => one.version === version) ?? { version, rollouts: [] };
+    if (lineage.includes(ancestor)) lineage.length = lineage.indexOf(ancestor);
+    lineage.push(ancestor);
+    return ancestor;
+  };
+  for (const record of records.toSorted((a, b) => a.generation - b.generation)) {
+    goTo(record.version).rollouts.push(record);
+  }
+  if (present !== undefined) goTo(present);
+  return lineage;
 }
 
 /**

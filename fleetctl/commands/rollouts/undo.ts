@@ -6,6 +6,7 @@
 import { type Command, InvalidArgumentError } from "commander";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import type { AppliedPlacement } from "../../../contracts/deployments/removal.ts";
+import type { RolloutHistoryRecord } from "../../../contracts/history/history_records.ts";
 import { resourceIdentity } from "../../../contracts/resources/resource_identity.ts";
 import { workloadGenerationOf } from "../../../fleet/deployments/staged_deployment.ts";
 import { fieldChanges } from "../../../fleet/display/field_changes.ts";
@@ -23,6 +24,7 @@ import {
 } from "../../../fleet/history/content.ts";
 import { STAGED } from "../../../fleet/kinds/staged.ts";
 import { readRollbackTargets, type RollbackTarget, rollbackTargetOf } from "../../../fleet/history/rollback_targets.ts";
+import { readSkippedVersion } from "../../../fleet/history/served_versions.ts";
 import type { StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
 import { explainChanges } from "../../../fleet/history/changes.ts";
 import { isPlacedOn, isSamePlacement } from "../../../fleet/resources/placement.ts";
@@ -42,7 +44,7 @@ import { startLines } from "../../changes/rollout_preview.ts";
 import { changeFields } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { indentLines } from "../../render/description.ts";
-import { note, say } from "../../render/terminal.ts";
+import { note, say, sayAside } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { reportNotFound } from "../listing.ts";
 
@@ -66,7 +68,9 @@ export function addUndo(undo: Command, kind: StagedKind, runner: CommandRunner):
   const help = `
 The command restores the last stable ${contentNoun}, and ends a pause. Targets and other settings stay as they are.
 Devices that have already run that ${contentNoun} successfully roll back at once; all other devices get it in waves.
-A second undo restores the stable ${contentNoun} before that.${kind === "FleetDeployment" ? TARGETS_HELP : ""}
+A second undo restores the stable ${contentNoun} before that.
+If the command would skip a ${contentNoun} that served most online devices without becoming stable, it changes nothing,
+even with --yes. It prints the two choices for --to, and exits with 2.${kind === "FleetDeployment" ? TARGETS_HELP : ""}
 
 Examples:
   fleetctl ${noun} undo ${exampleName} --dry-run
@@ -110,6 +114,8 @@ async function undoCommand(
     await terminal.out(`${subject} unchanged (it has ${printable(contentText(content))} already)\n`);
     return EXIT.ok;
   }
+  const skipped = record && to === undefined ? await findSkipped(seen, record, placement, context) : undefined;
+  if (record !== undefined && skipped !== undefined) return await reportChoices(seen, skipped, record, context);
   await warnOfGroupSource(context);
   const impact = await predictChange({ kind, names: [name] }, (one) => withSpec(one, fields), context);
   const starts = startLines(impact.rollouts, paint, subject);
@@ -154,6 +160,47 @@ interface Choice {
   readonly generation: number;
   readonly content: VersionContent;
   readonly isGood: boolean;
+}
+
+/** Finds the newest version that has served the fleet, and that going back to `destination` would skip. */
+async function findSkipped(
+  resource: StagedResource,
+  { content, generation }: Choice,
+  placement: AppliedPlacement | undefined,
+  context: CommandContext,
+): Promise<RolloutHistoryRecord | undefined> {
+  const retargeted = placement === undefined ? resource : withSpec(resource, ruleOf(placement));
+  const destination = { generation, version: versionOf(content) };
+  const readDevices = async () => ofKind(await readFleet(["Device"], context), "Device");
+  const { found, problem } = await readSkippedVersion(retargeted, destination, context.fleet, readDevices);
+  if (problem !== undefined) {
+    const { contentNoun } = STAGED[resource.kind];
+    await note(context.terminal, `warning: cannot tell whether this undo skips a ${contentNoun} in use: ${problem}`);
+  }
+  return found;
+}
+
+/** Refuses an undo that would skip a version that has served, and prints the command for each of the two choices. */
+async function reportChoices(
+  { kind, metadata: { name } }: StagedResource,
+  skipped: RolloutHistoryRecord,
+  destination: Choice,
+  { terminal }: CommandContext,
+): Promise<ExitCode> {
+  const { contentNoun, noun } = STAGED[kind];
+  const choiceLine = ({ content, generation }: Pick<RollbackTarget, "content" | "generation">) => {
+    const where = content === undefined ? `generation ${generation}` : destinationText(content, generation);
+    return `to go back to ${printable(where)}, run: ${shell`fleetctl ${noun} undo ${name} --to ${generation}`}`;
+  };
+  await note(
+    terminal,
+    `Cannot undo ${qualifiedName(kind, name)} without --to: generation ${skipped.generation} ran on ` +
+      `${
+        counted(skipped.current, "device")
+      } but is not stable, and an older ${contentNoun} may be unable to read its data`,
+  );
+  await sayAside(terminal, indentLines([rollbackTargetOf(skipped), destination].map(choiceLine)));
+  return EXIT.usage;
 }
 
 /**

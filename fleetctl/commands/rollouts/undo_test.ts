@@ -2,6 +2,7 @@ import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import type { AgentReleaseSpec } from "../../../contracts/releases/agent_release.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { GOOD_WORKLOADS_PREFIX } from "../../../contracts/deployments/deployment_rollout.ts";
+import type { DeviceStatus } from "../../../contracts/membership/device_resource.ts";
 import { rolloutHistoryKey, type RolloutHistoryRecord } from "../../../contracts/history/history_records.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../../contracts/history/stable_versions.ts";
 import { contentOf, versionOf } from "../../../fleet/history/content.ts";
@@ -12,7 +13,7 @@ import { Tally } from "../../../fleet/rollout/tally.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
-import { MemoryFleet, sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
+import { ago, MemoryFleet, sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { ARTIFACT, deployment, digest, release } from "../../../testing/samples/operator_samples.ts";
 import { EXIT } from "../../errors.ts";
@@ -55,6 +56,40 @@ async function listStable(fleet: MemoryFleet, kind: StagedKind, specs: Record<nu
   const list = { schema: 1, uid: uid ?? (await stored(fleet, kind)).metadata.uid, versions };
   await fleet.reportAt(BUCKETS.releaseRollout, `${STABLE_VERSIONS_PREFIX[kind]}x`, list, 0);
 }
+
+type Outcome = Partial<RolloutHistoryRecord>;
+const STABLE = { good: true, current: 4 };
+const SERVED = { current: 3 };
+const DIED = { ...SERVED, died: { at: ago(0), devices: ["d0"] } };
+const FOUR_ONLINE = [{}, {}, {}, {}];
+const OFFLINE = { liveness: "Lost" } as const;
+const ON_HOLD = { localHold: { reason: "repair", until: ago(-3_600_000) } };
+
+/**
+ * What an undo does after a stable version 1, these rollouts, and a version 9 that fails. It either goes back to a
+ * generation, or offers two. The devices default to four online targets.
+ */
+const SKIPS: Record<string, [generations: number[], [tag: string, Outcome][], Partial<DeviceStatus>[]?]> = {
+  "a version ran on over half of the targets": [[2, 1], [["2", SERVED]]],
+  "a version ran on half of the targets": [[1], [["2", { current: 2 }]]],
+  "the other targets are offline or on hold": [[2, 1], [["2", { current: 1 }]], [{}, OFFLINE, ON_HOLD]],
+  "no target is online": [[2, 1], [["2", { current: 1 }]], [OFFLINE, OFFLINE]],
+  "no target is online, and none ran the version": [[1], [["2", { current: 0 }]], [OFFLINE]],
+  "installs failed on other devices": [[2, 1], [["2", { ...SERVED, failed: 3, heldBy: "BrakeApplied" }]]],
+  "devices died": [[1], [["2", DIED]]],
+  "a canary failed": [[1], [["2", { ...SERVED, heldBy: "CanaryFailed" }]]],
+  "a canary restarted": [[1], [["2", { ...SERVED, heldBy: "CanaryRestarted" }]]],
+  "a canary fell silent": [[1], [["2", { ...SERVED, heldBy: "CanarySilent" }]]],
+  "a canary was withdrawn": [[2, 1], [["2", { ...SERVED, heldBy: "CanaryWithdrawn" }]]],
+  "several versions served": [[3, 1], [["2", SERVED], ["3", SERVED], ["4", DIED]]],
+  "the version was undone": [[3], [["2", SERVED], ["1", STABLE]]],
+  "a later version was undone": [[2, 1], [["2", SERVED], ["3", SERVED], ["2", { current: 1 }]]],
+  "the version was undone, and served again": [[4, 3], [["2", SERVED], ["1", STABLE], ["2", SERVED]]],
+  "the version died after it had served": [[1], [["2", SERVED], ["3", {}], ["2", DIED]]],
+  "the version served after it had died": [[4, 1], [["2", DIED], ["3", {}], ["2", SERVED]]],
+  "the version served before the stable one": [[3], [["2", SERVED], ["3", STABLE]]],
+  "the version that served is the present one": [[1], [["9", SERVED], ["3", SERVED]]],
+};
 
 for (const [noun, make] of [["release", agent], ["deployment", web]] as const) {
   const { kind } = make("1");
@@ -133,6 +168,54 @@ for (const [noun, make] of [["release", agent], ["deployment", web]] as const) {
       await runLine(fleet, `${noun} undo x --to ${generation}`);
       assertEquals(await content(fleet), contentOf(make(tag).spec));
     }
+  });
+
+  const afterRollouts = async (rollouts: [string, Outcome][], devices: Partial<DeviceStatus>[] = FOUR_ONLINE) => {
+    const fleet = await MemoryFleet.open();
+    for (const [tag, outcome] of [["1", STABLE] as const, ...rollouts]) await rollOut(fleet, make(tag), outcome);
+    await rollOut(fleet, make("9"));
+    for (const [index, status] of devices.entries()) {
+      await fleet.device(`d${index}`, ["edge"], sampleDeviceStatus({ desiredRelease: "x", ...status }));
+    }
+    for (const id of ["e1", "e2"]) await fleet.device(id, ["office"], sampleDeviceStatus({ desiredRelease: "other" }));
+    return fleet;
+  };
+
+  for (const [situation, [generations, rollouts, devices]] of Object.entries(SKIPS)) {
+    const offersChoice = generations.length > 1;
+    Deno.test(`${noun} undo ${offersChoice ? "offers a choice" : "goes straight back"} if ${situation}`, async () => {
+      const { code, err, out } = await runLine(await afterRollouts(rollouts, devices), `${noun} undo x --yes`);
+      const named = offersChoice ? err.match(/(?<=--to )\d+/g) : out.match(/(?<=of generation )\d+/g);
+      assertEquals([code, named?.map(Number)], [offersChoice ? EXIT.usage : EXIT.ok, generations]);
+    });
+  }
+
+  Deno.test(`${noun} undo changes nothing in place of a skip, and both commands that it prints work`, async () => {
+    for (const [index, tag] of ["2", "1"].entries()) {
+      const fleet = await afterRollouts([["2", SERVED]]);
+      const terminal = Object.assign(new MemoryTerminal(), { answer: true });
+      assertEquals((await runLine(fleet, `${noun} undo x`, { terminal })).code, EXIT.usage);
+      const { code, err, out } = await runLine(fleet, `${noun} undo x --dry-run`);
+      assertEquals([code, out, await content(fleet)], [EXIT.usage, "", contentOf(make("9").spec)]);
+      await assertGolden(`fleetctl/${noun}_undo_choices.txt`, err);
+      await runLine(fleet, err.match(/(?<=run: fleetctl ).*/g)?.[index] ?? "");
+      assertEquals(await content(fleet), contentOf(make(tag).spec));
+    }
+  });
+
+  Deno.test(`${noun} undo finds a skipped version without the stable one's record, and warns without a history`, async () => {
+    const fleet = await MemoryFleet.open();
+    await rollOut(fleet, make("0"), SERVED);
+    await rollOut(fleet, make("1"));
+    await listStable(fleet, kind, { 2: make("1") });
+    await rollOut(fleet, make("2"), SERVED);
+    const dryRun = () => runLine(fleet, `${noun} undo x --dry-run`);
+    assertEquals((await dryRun()).code, EXIT.ok);
+    await rollOut(fleet, make("3"));
+    assertEquals((await dryRun()).err.match(/--to \d+/g), ["--to 3", "--to 2"]);
+    fleet.lose(BUCKETS.taskHistory);
+    const { code, err } = await dryRun();
+    assertEquals([code, err.includes("warning: cannot tell whether this undo skips")], [EXIT.ok, true]);
   });
 
   Deno.test(`advice offers ${noun} undo until the rollout has succeeded`, async () => {

@@ -145,6 +145,28 @@ browserTest("one's own dashboard", async (page, t) => {
     await sees(page, "#changes", "fleetctl deployment undo");
   });
 
+  await t.step("offers both choices if an undo would skip a workload that has served", async () => {
+    const deploy = (tag: number) =>
+      world.deployment("menu", { ...shop, podmanV0: { containers: [{ name: "menu", image: `r.example/m:${tag}` }] } });
+    await deploy(1);
+    await world.untilDeployment("menu", { ready: 2, lastGoodGeneration: 1 });
+    // Two spares that are never switched on keep the next workloads from becoming stable.
+    const spares = ["spare-1", "spare-2"];
+    for (const name of spares) await world.store.create("Device", { name, labels: {}, spec: { groups: ["shop"] } });
+    await world.untilDeployment("menu", { targets: 4 });
+    for (const generation of [2, 3]) {
+      await deploy(generation);
+      await world.untilDeployment("menu", { ready: 2, observedGeneration: generation });
+    }
+    await open("/deployments/menu");
+    await ask("Undo");
+    await sees(page, ".dialog", "undo menu --to 2", "undo menu --to 1", "Generation 1, the stable one");
+    await press("Generation 2, the newer one", "would go back to the workload of generation 2");
+    await sees(page, ".lead", "m:2");
+    await world.store.delete("FleetDeployment", "menu");
+    for (const name of spares) await world.store.delete("Device", name);
+  });
+
   await t.step("confirms a removal that waits", async () => {
     await world.deployment("spare", shop);
     await world.untilDeployment("spare", { ready: 2 });

@@ -1,0 +1,77 @@
+/**
+ * Finds a version that has served the fleet without becoming stable, as happens while many targets are switched off.
+ * An undo must not skip such a version unasked, because an older version may be unable to read the data that it wrote.
+ *
+ * @module
+ */
+import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { HoldReason } from "../../contracts/rollouts/rollout_record.ts";
+import { isOnHold } from "../devices/holds.ts";
+import { STAGED } from "../kinds/staged.ts";
+import type { FleetAccess, Listing } from "../ports/fleet_access.ts";
+import type { StagedResource } from "../ports/resource_store.ts";
+import { isPlacedOn } from "../resources/placement.ts";
+import { lineageOf } from "../rollout/rollout_history.ts";
+import { versionOf } from "./content.ts";
+import type { RollbackTarget } from "./rollback_targets.ts";
+
+/** The holds that show a version to be bad, even if its canaries are most of the online devices. */
+const FAILED_CANARY_HOLDS: ReadonlySet<string> = new Set<HoldReason>([
+  "CanaryFailed",
+  "CanaryRestarted",
+  "CanarySilent",
+]);
+
+/**
+ * Finds the newest version that has served the fleet, and that a return to `destination` would skip. A version has
+ * served if it harmed no devices, and more devices ran it than half of the targets that are online and not on hold now.
+ *
+ * @param resource The release or deployment, with the targets that it will have after the undo
+ * @param readDevices Reads all devices. It is called only if the undo skips a version that some device has run
+ */
+export async function readSkippedVersion(
+  resource: StagedResource,
+  destination: Pick<RollbackTarget, "generation" | "version">,
+  fleet: FleetAccess,
+  readDevices: () => Promise<readonly Device[]>,
+): Promise<Listing<RolloutHistoryRecord | undefined>> {
+  const { kind, metadata, spec } = resource;
+  const { found, problem } = await STAGED[kind].rollouts(fleet, metadata.name);
+  const own = found.filter(({ uid }) => uid === resourceIdentity(metadata).uid);
+  const skipped = rolloutsBetween(destination, versionOf(spec), own).filter(({ current }) => current > 0);
+  if (skipped.length === 0) return { found: undefined, problem };
+  const present = (await readDevices()).filter((device) => isPresentTarget(resource, device, fleet.nowMs()));
+  return { found: skipped.find(({ current }) => 2 * current > present.length), problem };
+}
+
+/**
+ * Lists the rollouts of the versions between `destination` and the `present` version, newest first. It leaves out
+ * versions that were undone, and each version's rollouts up to the last one that went badly.
+ */
+function rolloutsBetween(
+  destination: Pick<RollbackTarget, "generation" | "version">,
+  present: string,
+  records: readonly RolloutHistoryRecord[],
+): RolloutHistoryRecord[] {
+  if (destination.version === present) return [];
+  const earlier = lineageOf(records, present).slice(0, -1);
+  const between = earlier.slice(earlier.findIndex(({ version }) => version === destination.version) + 1);
+  // The destination's own record can have expired, so its generation must mark its place too.
+  return between
+    .filter(({ rollouts }) => rollouts.some(({ generation }) => generation > destination.generation))
+    .flatMap(({ rollouts }) => rollouts.slice(rollouts.findLastIndex(wentBadly) + 1))
+    .reverse();
+}
+
+function wentBadly({ died, heldBy = "" }: RolloutHistoryRecord): boolean {
+  return died !== undefined || FAILED_CANARY_HOLDS.has(heldBy);
+}
+
+function isPresentTarget(resource: StagedResource, device: Device, nowMs: number): boolean {
+  if (device.status?.liveness !== "Online" || isOnHold(device, nowMs)) return false;
+  // Several releases can select a device, and only the one with the highest priority targets it.
+  if (resource.kind === "AgentRelease") return device.status.desiredRelease === resource.metadata.name;
+  return isPlacedOn(resource, device);
+}
