@@ -58,7 +58,8 @@ export async function encodeDelta(
   await pipeline(all(), createBrotliCompress({ params }), createWriteStream(path));
 }
 
-async function* inBatches(pieces: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+/** Joins small pieces, so that a compressor is called less often. */
+export async function* inBatches(pieces: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncGenerator<Uint8Array> {
   let batch: Uint8Array[] = [];
   let sizeBytes = 0;
   for await (const piece of pieces) {
@@ -75,14 +76,14 @@ async function* inBatches(pieces: AsyncIterable<Uint8Array>, signal: AbortSignal
 async function* layerOperations(
   old: LayerArchive,
   layer: LayerArchive,
-  { onProgress, partBytes = FILE_PART_BYTES }: EncodeOptions,
+  options: EncodeOptions,
 ): AsyncGenerator<Uint8Array> {
   using oldArchive = await Deno.open(old.path);
   using archive = await Deno.open(layer.path);
   const predecessorOf = predecessorsIn(old);
   let done = 0;
   for (const file of layer.files) {
-    const predecessor = predecessorOf(file);
+    const predecessor = predecessorOf(file)?.old;
     if (predecessor === undefined) continue;
     yield* literal(archive, { offset: done, sizeBytes: file.offset - done });
     yield* withBytes(OPERATION.open, Buffer.from(predecessor.name));
@@ -91,15 +92,31 @@ async function* layerOperations(
       yield header(OPERATION.copy, file.sizeBytes);
       continue;
     }
-    const cursor = { position: 0 };
-    for (const part of partsOf(file, partBytes)) {
-      onProgress?.(part.offset);
-      const window = windowOf(predecessor, part.offset - file.offset, partBytes);
-      const oldBytes = await readExtent(oldArchive, window);
-      yield* partOperations(oldBytes, await readExtent(archive, part), window.offset - predecessor.offset, cursor);
-    }
+    yield* changeOperations({ oldArchive, predecessor, archive, file }, options);
   }
   yield* literal(archive, { offset: done, sizeBytes: layer.sizeBytes - done });
+}
+
+/** A changed file and its predecessor, each with the open archive that holds it. */
+interface FilePair {
+  readonly oldArchive: Deno.FsFile;
+  readonly predecessor: ArchivedFile;
+  readonly archive: Deno.FsFile;
+  readonly file: ArchivedFile;
+}
+
+/** Yields the operations that rebuild a changed file, once the device has opened its predecessor. */
+export async function* changeOperations(
+  { archive, file, oldArchive, predecessor }: FilePair,
+  { onProgress, partBytes = FILE_PART_BYTES }: EncodeOptions,
+): AsyncGenerator<Uint8Array> {
+  const cursor = { position: 0 };
+  for (const part of partsOf(file, partBytes)) {
+    onProgress?.(part.offset);
+    const window = windowOf(predecessor, part.offset - file.offset, partBytes);
+    const oldBytes = await readExtent(oldArchive, window);
+    yield* partOperations(oldBytes, await readExtent(archive, part), window.offset - predecessor.offset, cursor);
+  }
 }
 
 /** The range of an old file in which to search for the part of the new file that begins at `position`. */
@@ -109,7 +126,8 @@ function windowOf(old: ArchivedFile, position: number, partBytes: number): Exten
   return { offset: old.offset + start, sizeBytes };
 }
 
-async function* literal(archive: Deno.FsFile, extent: Extent): AsyncGenerator<Uint8Array> {
+/** Yields the operations that carry a range of an archive as it is. */
+export async function* literal(archive: Deno.FsFile, extent: Extent): AsyncGenerator<Uint8Array> {
   for (const part of partsOf(extent, BATCH_BYTES)) yield* withBytes(OPERATION.data, await readExtent(archive, part));
 }
 

@@ -10,6 +10,7 @@ import { Buffer } from "node:buffer";
 import { dirname, normalize } from "node:path/posix";
 import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
 import { DELTA_PATH_MAX_BYTES, isDeltaPath } from "../../lib/oci/delta/format.ts";
+import { ContentSketch } from "./content_sketch.ts";
 
 const BLOCK_BYTES = 512;
 const READ_BYTES = 1_024 * 1_024;
@@ -23,11 +24,21 @@ export interface Extent {
   readonly sizeBytes: number;
 }
 
+/** A folder or file whose permissions keep the agent from reading a file. */
+export interface PrivatePath {
+  readonly name: string;
+  readonly isFolder: boolean;
+  readonly mode: number;
+}
+
 export interface ArchivedFile extends Extent {
   readonly name: string;
   readonly sha256: string;
+  readonly sketch: ContentSketch;
   /** Whether the agent can read this content under this name, once Podman has unpacked the layer. */
   readonly isReadable: boolean;
+  /** The outermost path whose permissions make this file unreadable, if any. */
+  readonly privatePath: PrivatePath | undefined;
 }
 
 export interface LayerArchive {
@@ -56,8 +67,13 @@ export async function listArchive(path: string, signal: AbortSignal): Promise<La
     if (type !== TYPE.file || sizeBytes === 0) continue;
     signal.throwIfAborted();
     const digest = new Sha256Stream(sizeBytes);
-    for (const part of partsOf(entry, READ_BYTES)) digest.update(await readExtent(archive, part));
-    files.push({ name, offset, sizeBytes, sha256: digest.hex(), isReadable: isReadable(entry, unpacked) });
+    const sketch = new ContentSketch();
+    for (const part of partsOf(entry, READ_BYTES)) {
+      const bytes = await readExtent(archive, part);
+      digest.update(bytes);
+      sketch.update(bytes);
+    }
+    files.push({ name, offset, sizeBytes, sha256: digest.hex(), sketch, ...accessTo(entry, unpacked) });
   }
   return { path, sizeBytes: size, files };
 }
@@ -135,13 +151,22 @@ function permits({ mode, uid }: Entry, permission: number): boolean {
   return (mode & (uid === 0 ? permission << 6 : permission)) !== 0;
 }
 
-function isReadable(file: Entry, unpacked: ReadonlyMap<string, Entry>): boolean {
-  const { name } = file;
+/** Whether a delta can name a file by this path. */
+function isUsableName(name: string): boolean {
   const isUtf8 = !name.includes("\uFFFD");
-  if (!isUtf8 || !isDeltaPath(name) || Buffer.byteLength(name) > DELTA_PATH_MAX_BYTES) return false;
-  for (let path = dirname(name); path !== "."; path = dirname(path)) {
+  return isUtf8 && isDeltaPath(name) && Buffer.byteLength(name) <= DELTA_PATH_MAX_BYTES;
+}
+
+function accessTo(file: Entry, unpacked: ReadonlyMap<string, Entry>): Pick<ArchivedFile, "isReadable" | "privatePath"> {
+  const unreachable = { isReadable: false, privatePath: undefined };
+  if (!isUsableName(file.name) || unpacked.get(file.name) !== file) return unreachable;
+  let closed = permits(file, PERMISSION.read) ? undefined : file;
+  for (let path = dirname(file.name); path !== "."; path = dirname(path)) {
     const folder = unpacked.get(path);
-    if (folder !== undefined && (folder.type !== TYPE.folder || !permits(folder, PERMISSION.search))) return false;
+    if (folder === undefined) continue;
+    if (folder.type !== TYPE.folder) return unreachable;
+    if (!permits(folder, PERMISSION.search)) closed = folder;
   }
-  return unpacked.get(name) === file && permits(file, PERMISSION.read);
+  const privatePath = closed && { name: closed.name, isFolder: closed !== file, mode: closed.mode & 0o777 };
+  return { isReadable: closed === undefined, privatePath };
 }
