@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText, type FleetError, isFleetError } from "../contracts/core/errors.ts";
+import { errorText, FleetError, isFleetError } from "../contracts/core/errors.ts";
 import { joined } from "../fleet/display/format.ts";
 import { BusConnectError, type ConnectStep, ServerFullError, ServerStorageError } from "../lib/bus/bus_error.ts";
 import type { BusAuth } from "../lib/bus/nats_settings.ts";
@@ -57,6 +57,16 @@ export const EXIT_MEANINGS: readonly (readonly [ExitCode, string])[] = [
   [EXIT.interrupted, "interrupted (143 for SIGTERM, 129 for SIGHUP)"],
   [EXIT.outputClosed, "the output pipe was closed"],
 ];
+
+/** An error with its own hint, which replaces the usual hints for its code. */
+export class HintedError extends FleetError {
+  readonly hint: string;
+
+  constructor(cause: FleetError, hint: string) {
+    super(cause.message, { code: cause.code, retry: cause.retry, failureClass: cause.failureClass, cause });
+    this.hint = hint;
+  }
+}
 
 const CONNECTION_LOST = "the connection was lost; use 'fleetctl get' to see what took effect before you retry";
 const SERVER_SLOW = "the server did not answer in time; try again in a minute, and check its load and its log";
@@ -118,7 +128,6 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
   E_FETCH_CA_FILE: [EXIT.usage],
   E_FETCH_LOGIN: [
     EXIT.refused,
-    "to push, pass --registry-user with --registry-password-file, or --registry-auth-file",
     "for 'artifact inspect', allow anonymous pulls of the agent, which devices pull without a login",
   ],
 };
@@ -133,6 +142,7 @@ export function explainError(error: unknown, settings?: ConnectionSettings) {
   const message = errorText(error);
   if (!isFleetError(error)) return { message, hints: [], exitCode: EXIT.error };
   const [exitCode, ...hints] = BY_CODE[error.code] ?? [otherExitCode(error)];
+  if (error instanceof HintedError) return { message, hints: [error.hint], exitCode };
   if (settings?.unusedConfig !== undefined && (error instanceof BusConnectError || error.code === "E_BUS_AUTH")) {
     const hint =
       `this machine has a control plane; as root, run: ${shell`export FLEETCTL_CONFIG=${settings.unusedConfig}`}`;

@@ -12,35 +12,16 @@ import type { FleetctlWorld } from "../runner.ts";
 import { inspectArtifact, type Inspection } from "./inspect_artifact.ts";
 import { fetchOptions, pushArtifact, type PushResult } from "./push_artifact.ts";
 import type { PushPlan } from "./push_plan.ts";
-import { type RegistryAccess, registryCaFile, resolveRegistryAccess } from "./registry_access.ts";
+import { type RegistryAccess, registryCaFile, type RegistryFlags, withRegistryAccess } from "./registry_access.ts";
 
-export interface RegistryOptions {
+export interface RegistryOptions extends RegistryFlags {
   readonly force?: boolean;
-  readonly registryCaFile?: string;
-  readonly registryUser?: string;
-  readonly registryPasswordFile?: string;
-  readonly registryAuthFile?: string;
-}
-
-/** Resolves the `--registry-*` options for a registry's host, as {@link resolveRegistryAccess} does. */
-export function registryAccessFor(
-  options: RegistryOptions,
-  environment: FleetctlWorld["environment"],
-  host: string,
-): Promise<RegistryAccess> {
-  const flags = defined({
-    caFile: options.registryCaFile,
-    user: options.registryUser,
-    passwordFile: options.registryPasswordFile,
-    authFile: options.registryAuthFile,
-  });
-  return resolveRegistryAccess(flags, environment, host);
 }
 
 /**
  * Pushes the agent binaries listed in `plan` to a registry, and shows progress.
  *
- * @throws {FleetError} as {@link pushArtifact} and {@link resolveRegistryAccess}
+ * @throws {FleetError} as {@link pushArtifact} and {@link withRegistryAccess}
  */
 export async function pushAgents(
   reference: OciReference,
@@ -48,10 +29,11 @@ export async function pushAgents(
   options: RegistryOptions,
   { environment, signal, terminal }: FleetctlWorld,
 ): Promise<PushResult> {
-  const access = await registryAccessFor(options, environment, reference.host);
   const force = options.force ?? false;
-  const push = (report: ProgressReporter) => pushArtifact(reference, plan, { access, force, report, signal });
-  const result = await withProgress(terminal, `pushing to ${ociReferenceText(reference)}`, push);
+  const what = `pushing to ${ociReferenceText(reference)}`;
+  const push = (access: RegistryAccess) =>
+    withProgress(terminal, what, (report) => pushArtifact(reference, plan, { access, force, report, signal }));
+  const result = await withRegistryAccess(options, environment, reference.host, push);
   if (result.indexProblem !== undefined) {
     await note(
       terminal,

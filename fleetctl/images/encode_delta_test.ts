@@ -8,7 +8,7 @@ import { freshSeed, seededRandom } from "../../testing/seeded_random.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { encodeDelta } from "./encode_delta.ts";
 import { listArchive } from "./layer_archive.ts";
-import { isWorthPublishing } from "./publish_deltas.ts";
+import { isLarge, whyLeftOut } from "./publish_deltas.ts";
 
 const { signal } = new AbortController();
 const FORMATS = ["gnu", "pax", "ustar"];
@@ -98,6 +98,18 @@ Deno.test("a delta stays small if a file is moved, gets a new version in its nam
   assertLess(await roundTrip({ large: old }, { large: shifted }, "gnu", 16_384), 1_000);
 });
 
+Deno.test("a delta stays small if a bundler renames its scripts", async () => {
+  const dice = new Dice(2);
+  const renames = [["Help-guK9KdHg", "Help-BbJ_mlxp"], ["Reports-Dyy1PWs2", "Reports-B-OYAXpK"], [
+    "chunk-4HXQ2LNA",
+    "chunk-W2JFU7QS",
+  ], ["chunk-KD7TWB3C", "chunk-B6NVI4GO"]];
+  const scripts = renames.map(([before, after]) => ({ before, after, content: dice.bytes(30_000) }));
+  const olds = scripts.map(({ before, content }) => [`${before}.js`, content]);
+  const news = scripts.map(({ after, content }) => [`${after}.js`, Buffer.concat([dice.bytes(8), content])]);
+  assertLess(await roundTrip(Object.fromEntries(olds), Object.fromEntries(news)), 1_000);
+});
+
 Deno.test("a delta starts only from files that the agent can read after rootless Podman has unpacked them", async () => {
   await using temp = await tempFolder();
   const script = `mkdir closed real; ln -s real link
@@ -111,10 +123,25 @@ Deno.test("a delta starts only from files that the agent can read after rootless
   const { files } = await listArchive(`${temp.dir}/layer.tar`, signal);
   assertEquals(files.length, 6);
   assertEquals(files.filter(({ isReadable }) => isReadable).map(({ name }) => name), ["public", "roots"]);
+  assertEquals(files.flatMap(({ privatePath }) => privatePath ?? []), [
+    { name: "closed", isFolder: true, mode: 0o700 },
+    { name: "private", isFolder: false, mode: 0o700 },
+  ]);
 });
 
 Deno.test("a delta is published if it saves a fifth and 4 KiB, and has at most 256 MiB", () => {
-  for (const [limit, layerBytes] of [[80_000, 100_000], [904, 5_000], [2 ** 28, 2 ** 32]] as const) {
-    assertEquals([-1, 0, 1].map((more) => isWorthPublishing(limit + more, layerBytes)), [true, true, false]);
+  const limits = [[80_000, 100_000, "saves-little"], [904, 5_000, "saves-little"], [
+    2 ** 28,
+    2 ** 32,
+    "too-large",
+  ]] as const;
+  for (const [limit, layerBytes, reason] of limits) {
+    assertEquals([-1, 0, 1].map((more) => whyLeftOut(limit + more, layerBytes)), [undefined, undefined, reason]);
+  }
+});
+
+Deno.test("a delta is large above a tenth of its layer and 4 KiB", () => {
+  for (const [limit, layerBytes] of [[10_000, 100_000], [4_096, 10_000]] as const) {
+    assertEquals([-1, 0, 1].map((more) => isLarge(limit + more, layerBytes)), [false, false, true]);
   }
 });

@@ -41,6 +41,11 @@ export interface PlatformImage {
   readonly layers: readonly ImageLayer[];
 }
 
+/** The start of a layer's digest, as image builders print it. */
+export function shortLayerName(digest: string): string {
+  return digest.replace("sha256:", "").slice(0, 12);
+}
+
 /** A named image, and the connection to its repository. */
 export class RemoteImage implements Disposable {
   readonly name: string;

@@ -75,6 +75,13 @@ export class BusyError extends FleetError {
   }
 }
 
+/** The error for the status 404, with which a server says that it does not have something. */
+export class NotFoundError extends FleetError {
+  constructor({ message, code, retry, failureClass }: FleetError) {
+    super(message, { code, retry, failureClass });
+  }
+}
+
 const BUSY_STATUSES: ReadonlySet<number> = new Set([429, 503]);
 /** Statuses below 500 that mean "not now" or come from a proxy. */
 const TRANSIENT_STATUSES: ReadonlySet<number> = new Set([407, 408, 425, 429]);
@@ -94,6 +101,7 @@ export function statusError(subject: FetchSubject, status: number, headers: Head
   const asks = waitMs === undefined ? "" : ` and asks to wait ${Math.ceil(waitMs / 1_000)} s`;
   const problem = `the server answered with status ${status}${asks}`;
   const error = fetchError(subject, "E_FETCH_STATUS", problem, isTransientStatus(status) ? "environment" : "policy");
+  if (status === 404) return new NotFoundError(error);
   return isBusy ? new BusyError(error, waitMs, status) : error;
 }
 

@@ -111,6 +111,13 @@ function authFileError(file: string, problem: string): FleetError {
   return new FleetError(`Cannot use ${file}: ${problem}`, { code: "E_USAGE" });
 }
 
+/** The error for an auth file that lists a registry, but leaves its login to a credential helper. */
+export class CredentialHelperError extends FleetError {
+  constructor(file: string, host: string) {
+    super(`Cannot use ${file}: its login for ${host} is stored in a credential helper`, { code: "E_USAGE" });
+  }
+}
+
 /** Docker Hub's login is stored under a different name than its registry host. */
 const DOCKER_HUB_HOSTS: ReadonlySet<string> = new Set(["registry-1.docker.io", "index.docker.io", "docker.io"]);
 
@@ -139,7 +146,7 @@ export function loginOf(text: string, host: string, file: string): RegistryLogin
   const name = namesOf(host).find((one) => Object.hasOwn(auths, one));
   if (name === undefined) return undefined;
   const { auth } = (auths as Record<string, { auth?: unknown } | null>)[name] ?? {};
-  if (typeof auth !== "string") throw authFileError(file, `its login for ${host} is stored in a credential helper`);
+  if (typeof auth !== "string") throw new CredentialHelperError(file, host);
   let pair: string;
   try {
     pair = new TextDecoder().decode(Uint8Array.from(atob(auth), (character) => character.charCodeAt(0)));
@@ -149,4 +156,12 @@ export function loginOf(text: string, host: string, file: string): RegistryLogin
   const colon = pair.indexOf(":");
   if (colon < 1) throw authFileError(file, `its login for ${host} has no user`);
   return { user: pair.slice(0, colon), password: pair.slice(colon + 1) };
+}
+
+/** Whether an auth file that {@link loginOf} accepts names a credential helper for `host`, or for all registries. */
+export function hasCredentialHelper(text: string, host: string): boolean {
+  const document = parseWrittenJson(text).value as
+    | { credHelpers?: Record<string, unknown>; credsStore?: unknown }
+    | null;
+  return Boolean(document?.credsStore) || namesOf(host).some((name) => document?.credHelpers?.[name]);
 }

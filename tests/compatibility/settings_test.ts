@@ -4,7 +4,7 @@ import { agentConfig } from "../../agent/config.ts";
 import type { Decoder } from "../../contracts/core/codec.ts";
 import { decodeProblems } from "../../contracts/core/decode_problems.ts";
 import { type Schema, schemaOf } from "../../contracts/core/schema.ts";
-import { resolveRegistryAccess } from "../../fleetctl/artifacts/registry_access.ts";
+import { withRegistryAccess } from "../../fleetctl/artifacts/registry_access.ts";
 import { configFileOf, connectionConfig, connectionSettings } from "../../fleetctl/connection/settings.ts";
 import { plan } from "../../fleetctl/nats/plan.ts";
 import { calloutSettings } from "../../operator/callout/config.ts";
@@ -118,7 +118,8 @@ Deno.test("the earlier release's fleetctl variables are accepted", async () => {
       ]
     ) {
       const environment: Readonly<Record<string, string>> = { ...variables, FLEETCTL_REGISTRY_CA_FILE: "/ca" };
-      assertObjectMatch(await resolveRegistryAccess({}, (name) => environment[name], host), { caFile: "/ca", login });
+      const access = await withRegistryAccess({}, (name) => environment[name], host, (used) => Promise.resolve(used));
+      assertObjectMatch(access, { caFile: "/ca", login });
     }
   } finally {
     await Deno.remove(directory, { recursive: true });

@@ -11,8 +11,9 @@ import { byteSize } from "../../../fleet/display/format.ts";
 import { normalizeReference } from "../../../lib/oci/image_name.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { collect, decodeArgument, type OutputOptions } from "../../arguments.ts";
-import { registryAccessFor, type RegistryOptions } from "../../artifacts/publish.ts";
+import { type RegistryFlags, withRegistryAccess } from "../../artifacts/registry_access.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
+import { costNotes, shortSource } from "../../images/cost_notes.ts";
 import { publishDeltas, type UpdateCost } from "../../images/publish_deltas.ts";
 import { RemoteImage } from "../../images/remote_image.ts";
 import { renderTable } from "../../render/table.ts";
@@ -30,17 +31,18 @@ const CONDITIONS = "A device uses deltas only if its deployment names the image 
 const PUSH_HELP = `${EXAMPLES}
 
 Run it after you push an image, and before you deploy it. You can safely repeat it.
+It skips a --from that the registry does not have, and fails if none is left.
 ${CONDITIONS}
 
 It reads the same variables as 'fleetctl artifact push'.`;
 
-interface PushDeltasOptions extends OutputOptions, RegistryOptions {
+interface PushDeltasOptions extends OutputOptions, RegistryFlags {
   readonly image: string;
   readonly from: readonly string[];
 }
 
 const COLUMNS: readonly Column<UpdateCost>[] = [
-  { title: "FROM", cell: ({ from }) => from.slice(from.lastIndexOf("/") + 1).replace(/(@sha256:.{12}).*/, "$1") },
+  { title: "FROM", cell: ({ from }) => shortSource(from) },
   { title: "ARCH", cell: ({ architecture }) => architecture },
   { title: "DELTAS", cell: ({ deltas, layers }) => `${deltas}/${layers}` },
   { title: "PLAIN", align: "right", cell: ({ plainBytes }) => byteSize(plainBytes) },
@@ -78,15 +80,18 @@ function olderImage(command: Command, image: string, given: string): string {
 async function pushDeltasCommand(options: PushDeltasOptions, world: FleetctlWorld): Promise<ExitCode> {
   const { environment, signal, terminal } = world;
   const { from, image, output } = options;
-  const access = await registryAccessFor(options, environment, registryOf(image));
-  using opened = new DisposableStack();
-  const target = opened.use(new RemoteImage(image, access, "pull,push", signal));
-  const sources = from.map((name) => opened.use(new RemoteImage(name, access, "pull", signal)));
-  const updates = await withProgress(terminal, "deltas", (report) => publishDeltas(target, sources, report));
-  await terminal.out(output === "json" ? printableJson({ image, updates }) : renderTable(COLUMNS, updates, terminal));
-  if (updates.some(({ deltas, layers }) => deltas < layers)) {
-    await note(terminal, "Some changed layers have no delta, because it would save little or be too large.");
+  const { missing, updates } = await withRegistryAccess(options, environment, registryOf(image), async (access) => {
+    using opened = new DisposableStack();
+    const target = opened.use(new RemoteImage(image, access, "pull,push", signal));
+    const sources = from.map((name) => opened.use(new RemoteImage(name, access, "pull", signal)));
+    return await withProgress(terminal, "deltas", (report) => publishDeltas(target, sources, report));
+  });
+  const result = { image, updates, missing };
+  await terminal.out(output === "json" ? printableJson(result) : renderTable(COLUMNS, updates, terminal));
+  for (const name of missing) {
+    await note(terminal, `warning: the registry does not have ${name}, so no deltas from it were published`);
   }
+  for (const line of costNotes(updates)) await note(terminal, line);
   await note(terminal, CONDITIONS.replace("\n", " "));
   return EXIT.ok;
 }

@@ -11,7 +11,12 @@ import type { ImageManifest } from "../image_manifest.ts";
 import type { RegistrySession } from "../registry_session.ts";
 import { LAYER_DELTA_TYPE } from "./format.ts";
 
-const ARTIFACT_TYPE = "application/vnd.nationtech.harmony.image-deltas.v1";
+/**
+ * The type of the manifest's placeholder configuration. GitLab's registry accepts layers of any type, but only the
+ * artifact and configuration types on its list, such as this one. OCI's empty type would require an `artifactType`.
+ */
+export const DELTA_CONFIG_TYPE = "application/vnd.unknown.config.v1+json";
+
 const FROM = "fleet.nationtech.io/from";
 const TO = "fleet.nationtech.io/to";
 const SIZE = "fleet.nationtech.io/size";
@@ -70,12 +75,12 @@ export async function readDeltas(session: RegistrySession, image: ImageManifest)
 /**
  * Builds the manifest for an image's deltas.
  *
- * @param empty The descriptor of the empty placeholder configuration
+ * @param config The descriptor of an empty configuration of the type {@link DELTA_CONFIG_TYPE}
  */
-export function deltaManifest(deltas: readonly LayerDelta[], empty: OciDescriptor): Record<string, unknown> {
+export function deltaManifest(deltas: readonly LayerDelta[], config: OciDescriptor): Record<string, unknown> {
   const layers = deltas.map(({ archiveBytes, blob, from, to }) => ({
     ...blob,
     annotations: { [FROM]: from, [TO]: to, [SIZE]: `${archiveBytes}` },
   }));
-  return { schemaVersion: 2, mediaType: OCI_MANIFEST_TYPE, artifactType: ARTIFACT_TYPE, config: empty, layers };
+  return { schemaVersion: 2, mediaType: OCI_MANIFEST_TYPE, config, layers };
 }

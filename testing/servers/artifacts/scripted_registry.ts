@@ -41,8 +41,10 @@ export interface UploadRules {
   pieces?: "first-only" | "refused";
   /** Most bytes of a request; a proxy before the registry answers larger ones with 413. */
   requestMaxBytes?: number;
-  /** GitLab's takes manifests of the artifact types that it knows, and looks after the blobs are there. */
+  /** GitLab's takes only the artifact and configuration types that it knows, and looks after the blobs are there. */
   knownTypes?: readonly string[];
+  /** The status with which it refuses to move a tag. By default tags can move. */
+  immutableTagStatus?: number;
   /** Where uploads go on. Default the registry itself */
   uploadOrigin?: string;
   /** Headers of the answer to the begin of an upload. */
@@ -96,7 +98,10 @@ export class UploadRegistry {
     const { artifactType, config, layers = [] } = JSON.parse(new TextDecoder().decode(bytes));
     const blobs = [config, ...layers].filter((one) => one !== undefined);
     if (!blobs.every(({ digest }) => this.stored.has(digest))) return refusal(400, "MANIFEST_BLOB_UNKNOWN");
-    if (this.rules.knownTypes?.includes(artifactType) === false) return refusal(400, "MANIFEST_INVALID");
+    const { immutableTagStatus, knownTypes } = this.rules;
+    const types = [artifactType, config?.mediaType].filter((type) => type !== undefined);
+    if (knownTypes && !types.every((type) => knownTypes.includes(type))) return refusal(400, "MANIFEST_INVALID");
+    if (immutableTagStatus !== undefined && this.stored.has(name)) return refusal(immutableTagStatus, "TAG_INVALID");
     for (const key of [name, `sha256:${sha256Hex(bytes)}`]) this.stored.set(key, bytes);
     return new Response(null, { status: 201 });
   }

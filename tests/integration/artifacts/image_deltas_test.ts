@@ -29,9 +29,13 @@ testWith(
     const command = `image push-deltas ${registry.host}/app:3 ${await registryFlags(registry, temp.dir)}`;
     const { err, out } = await fleetctl(`${command} --from 2 --from 3`);
     assertMatch(out, /^FROM +ARCH +DELTAS +PLAIN +NOW +SAVED\napp:2 +riscv64 +1\/1 .*\napp:3 +riscv64 +0\/0 /);
-    assertStringIncludes(err, "would save little");
+    assertStringIncludes(err, "has no delta, because a delta would save little");
     assertStringIncludes(err, "signature policy");
-    await fails(`${command} --from 9`, EXIT.artifactRefused, `Cannot read ${registry.host}/app:9`, "404");
+    const cleanedUp = await fleetctl(`${command} --from 9 --from 2 -o json`);
+    assertEquals([cleanedUp.code, JSON.parse(cleanedUp.out).missing], [EXIT.ok, [`${registry.host}/app:9`]]);
+    assertStringIncludes(cleanedUp.err, `warning: the registry does not have ${registry.host}/app:9`);
+    await fails(`${command} --from 8 --from 9`, EXIT.artifactRefused, `app:8 or ${registry.host}/app:9 (status 404)`);
+    await fails(`${command.replace("app:3", "app:9")} --from 2`, EXIT.artifactRefused, "app:9", "404");
     await fails(
       `${command} --from localhost:${registry.link.port}/app:1`,
       EXIT.usage,

@@ -1,7 +1,7 @@
 /** What fleetctl makes of registries that behave in other ways than docker-registry does. */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
-import { AGENT_ARTIFACT_TYPE } from "../../../contracts/releases/oci_artifact.ts";
+import { AGENT_ARTIFACT_TYPE, OCI_EMPTY_TYPE } from "../../../contracts/releases/oci_artifact.ts";
 import { PUSH_PIECE_BYTES, PUSH_PIECE_MAX_BYTES, PUSH_STARTS_MAX } from "../../../fleetctl/artifacts/push_artifact.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { programBytes } from "../../../testing/samples/artifact_bytes.ts";
@@ -217,7 +217,7 @@ Deno.test("a registry with the referrers API gets no extra tag", () =>
 
 Deno.test("a push succeeds with a warning if the registry rejects the block index", () =>
   withRegistry(async ({ registry, push }) => {
-    registry.rules = { knownTypes: [AGENT_ARTIFACT_TYPE] };
+    registry.rules = { knownTypes: [AGENT_ARTIFACT_TYPE, OCI_EMPTY_TYPE] };
     const { code, err } = await push();
     assertEquals(code, 0);
     assertStringIncludes(err, "devices will download whole files");

@@ -1,0 +1,114 @@
+/**
+ * Finds out why a layer's delta is large: which files cost the most, and for what reason.
+ *
+ * A delta is one compressed stream, in which a file has no size of its own. So this module compares the changed files
+ * again, and compresses each file's operations by themselves. The costs are estimates.
+ *
+ * @module
+ */
+import { type CompressedContent, compressedContentOf } from "./compressed_content.ts";
+import { changeOperations, inBatches, literal } from "./encode_delta.ts";
+import type { ArchivedFile, LayerArchive, PrivatePath } from "./layer_archive.ts";
+import { type Predecessor, type PredecessorFinder, predecessorsAmong, predecessorsIn } from "./old_files.ts";
+
+const FILES_LISTED_MAX = 5;
+const OBSTACLES_LISTED_MAX = 3;
+/** A listed file costs at least this share of what the costliest file does. */
+const FILE_MIN_SHARE = 0.01;
+/** A listed obstacle causes at least this share of the cost. Removing a smaller one is not worth a user's time. */
+const OBSTACLE_MIN_SHARE = 0.1;
+
+/** Something in an image that makes deltas large, and that the image's author can remove. */
+export type Obstacle =
+  | { readonly cause: CompressedContent }
+  | { readonly cause: "unreadable"; readonly privatePath: PrivatePath };
+
+/** A file, and what a device downloads for it. The cause `new` means that no older file resembles it. */
+export type FileCost =
+  & { readonly name: string; readonly costBytes: number }
+  & (Obstacle | { readonly cause: "new" | "changed" });
+
+export interface DeltaCosts {
+  /** The costliest files, the costliest first. */
+  readonly files: readonly FileCost[];
+  /** What causes much of the cost, the costliest first. All files count, and not only the listed ones. */
+  readonly obstacles: readonly Obstacle[];
+}
+
+interface Comparison {
+  readonly layer: LayerArchive;
+  /** All layers of the older image. */
+  readonly olds: readonly LayerArchive[];
+  /** The one from which the delta starts, if any. */
+  readonly source: LayerArchive | undefined;
+  /** What a device downloads for the layer: its delta, or else the compressed layer. */
+  readonly downloadBytes: number;
+}
+
+export async function findDeltaCosts(comparison: Comparison, signal: AbortSignal): Promise<DeltaCosts> {
+  const estimates = await Array.fromAsync(estimateFiles(comparison, signal));
+  const totalBytes = totalOf(estimates);
+  const obstacles = [...Map.groupBy(estimates, obstacleKeyOf).values()]
+    .filter((group) => totalOf(group) >= OBSTACLE_MIN_SHARE * totalBytes)
+    .sort((a, b) => totalOf(b) - totalOf(a))
+    .flatMap(([first]) => first && obstacleOf(first) || []);
+  // A file compresses worse alone than in the stream, so the estimates can add up to more than the download.
+  const scale = Math.min(1, comparison.downloadBytes / totalBytes);
+  const costliest = estimates.sort((a, b) => b.costBytes - a.costBytes).slice(0, FILES_LISTED_MAX);
+  const minBytes = FILE_MIN_SHARE * (costliest[0]?.costBytes ?? 0);
+  const files = costliest.filter(({ costBytes }) => costBytes >= minBytes)
+    .map((file) => ({ ...file, costBytes: Math.round(scale * file.costBytes) }));
+  return { files, obstacles: obstacles.slice(0, OBSTACLES_LISTED_MAX) };
+}
+
+function totalOf(files: readonly FileCost[]): number {
+  return files.reduce((total, { costBytes }) => total + costBytes, 0);
+}
+
+function obstacleOf(file: FileCost): Obstacle | undefined {
+  if (file.cause === "unreadable") return { cause: file.cause, privatePath: file.privatePath };
+  return file.cause === "new" || file.cause === "changed" ? undefined : { cause: file.cause };
+}
+
+/** Files with the same key have the same cure. All private files share one, because each alone may cost little. */
+function obstacleKeyOf(file: FileCost): string {
+  return file.cause === "unreadable" && file.privatePath.isFolder ? `/${file.privatePath.name}` : file.cause;
+}
+
+/** Yields the cost of each file that a device cannot simply copy. */
+async function* estimateFiles({ layer, olds, source }: Comparison, signal: AbortSignal): AsyncGenerator<FileCost> {
+  using archive = await Deno.open(layer.path);
+  using oldArchive = source && await Deno.open(source.path);
+  const predecessorOf = source && predecessorsIn(source);
+  const privateFiles = olds.flatMap(({ files }) => files.filter(({ privatePath }) => privatePath !== undefined));
+  const privatePredecessorOf = predecessorsAmong(privateFiles);
+  for (const file of layer.files) {
+    const predecessor = predecessorOf?.(file);
+    if (predecessor?.old.sha256 === file.sha256) continue;
+    const operations = predecessor && oldArchive
+      ? changeOperations({ oldArchive, predecessor: predecessor.old, archive, file }, { signal })
+      : literal(archive, file);
+    const cost = { name: file.name, costBytes: await compressedBytes(operations, signal) };
+    const privatePath = privatePathOf(file, predecessor, privatePredecessorOf);
+    if (privatePath !== undefined) yield { ...cost, cause: "unreadable", privatePath };
+    else yield { ...cost, cause: await compressedContentOf(archive, file) ?? (predecessor ? "changed" : "new") };
+  }
+}
+
+/** The path whose permissions hide a better predecessor than the one that the delta uses, if any. */
+function privatePathOf(
+  file: ArchivedFile,
+  used: Predecessor | undefined,
+  privatePredecessorOf: PredecessorFinder,
+): PrivatePath | undefined {
+  const hidden = privatePredecessorOf(file);
+  return hidden !== undefined && hidden.similarity > (used?.similarity ?? 0) ? hidden.old.privatePath : undefined;
+}
+
+async function compressedBytes(operations: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<number> {
+  // The import is dynamic so that other commands start without the module.
+  const { deflateRawSync } = await import("node:zlib");
+  let total = 0;
+  for await (const batch of inBatches(operations, signal)) total += deflateRawSync(batch, { level: 3 }).length;
+  return total;
+}
