@@ -91,7 +91,7 @@ function movedTagFindings(groups: readonly ImageGroup[], devices: ReadonlyMap<st
       what: `The tag ${image} stands for different images on devices of one architecture`,
       why: [...variants.slice(0, REASONS_SHOWN_MAX).map(variantText), ...more > 0 ? [`and ${more} more`] : []],
       since: undefined,
-      next: "Each device keeps the image that it has, until the deployment names a new tag or a digest",
+      next: "Each device keeps its image until the deployment names a new tag, or a digest, which turns deltas off",
       command: shell`fleetctl get devices --containers`,
     }];
   });
