@@ -160,10 +160,11 @@ const lastStop = object({
 });
 export type LastStop = Decoded<typeof lastStop>;
 
-/** The containers of a deployment whose stop or recent start excuses their clients' exits; see `Downtime`. */
+/** The containers of a deployment whose stop or recent start excuses their clients' exits; see `PlannedDowntime`. */
 const keptDowntime = object({
   deploymentId: uuid,
   servers: list(containerName, DEPLOYMENT_CONTAINERS_MAX),
+  /** Holds `excusedByDependenciesOnly`. */
   touched: list(containerName, DEPLOYMENT_CONTAINERS_MAX),
   /**
    * When the downtime ends for each server that has started, in s since the epoch. Saving the remaining time instead

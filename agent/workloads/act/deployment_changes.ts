@@ -6,13 +6,10 @@
  */
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import type { EngineContainer } from "../../podman/port.ts";
 import type { Ownership } from "../container_labels.ts";
 import type { DesiredState } from "../desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "../kept_workloads.ts";
-import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
-import type { RestartCounts } from "../observe/restart_counts.ts";
-import { abandonSwitch, beginRestart, beginSwitch, commitSwitch } from "../plan/deployment_record.ts";
+import { commitSwitch } from "../plan/deployment_record.ts";
 import { type ChangePlan, wantsFreedPort } from "../plan/plan_change.ts";
 import type { PassPlan, Trial } from "../plan/plan_pass.ts";
 import type { RecordsPlan } from "../plan/plan_records.ts";
@@ -20,6 +17,7 @@ import type { SlotPlan } from "../plan/plan_slots.ts";
 import { hasMissedWindow } from "../plan/start_deadline.ts";
 import { applyChange, type ChangeOptions } from "./apply_change.ts";
 import type { Applied } from "./apply_steps.ts";
+import type { AnnounceStop } from "./planned_stops.ts";
 import { SlotAttempts, type SlotAttemptsOptions } from "./slot_attempts.ts";
 
 /**
@@ -37,8 +35,7 @@ interface DeploymentChangesOptions {
   readonly serverNowMs?: () => number;
   readonly log: Logger;
   readonly backoff: SlotAttemptsOptions;
-  readonly downtimes: Pick<PlannedDowntimes, "begin">;
-  readonly restarts: Pick<RestartCounts, "ignoreNextStart">;
+  readonly announceStop: AnnounceStop;
   /**
    * Saves the state that the next agent process needs ({@link DeploymentChanges.kept}).
    *
@@ -150,35 +147,23 @@ export class DeploymentChanges {
     change: ChangePlan,
     options: Omit<ChangeOptions, "begin" | "commit" | "abandon" | "onStarted" | "cancelled">,
   ): Promise<Applied | null> {
-    const { clock, downtimes, onEnd, restarts } = this.#options;
-    const { deploymentId, outgoing, workload } = change;
+    const { announceStop, clock, onEnd } = this.#options;
+    const { deploymentId, workload } = change;
     const cancelling = new AbortController();
     const started = Promise.withResolvers<null>();
-    const running = outgoing.map(({ container }) => container).filter(({ phase }) => phase === "running");
     const failures = new Map(change.slots.map((slot) => [slot.key, this.attempts.failureOf(slot)]));
-    const touched = change.slots.map(({ owner }) => owner.container);
-    // A resumed change leaves the containers that it has already started alone, so their downtime does not begin again.
-    const resumed = change.incoming.filter((slot) => slot.started !== undefined).map(({ owner }) => owner.container);
-    const interrupted = touched.filter((name) => !resumed.includes(name));
     let isRemembered = false;
     const applying = applyChange(change, {
       ...options,
-      begin: () => {
-        // The update is about to stop these containers. If a quick rollback starts them again, it would look as if they
-        // had crashed and restarted, so do not count their next start.
-        for (const { id } of running) restarts.ignoreNextStart(id);
-        downtimes.begin(deploymentId, interrupted, touched);
-        return this.#update(deploymentId, (record) => beginSwitch(record, workload, running));
-      },
+      begin: () => announceStop({ kind: "change", change }),
       commit: async () =>
-        void await this.#update(deploymentId, (record) => commitSwitch(record, workload, clock.monotonicMs())),
+        void await this.update(deploymentId, (record) => commitSwitch(record, workload, clock.monotonicMs())),
       abandon: async (outcome) => {
         // Record the failure first, so that the write below saves it too. Otherwise, after a power cut, the device
         // would retry the failed update at once.
         this.#remember(change, outcome);
         isRemembered = true;
-        downtimes.begin(deploymentId, touched);
-        await this.#update(deploymentId, abandonSwitch);
+        await announceStop({ kind: "abandoned-change", change });
       },
       onStarted: () => started.resolve(null),
       cancelled: cancelling.signal,
@@ -200,18 +185,11 @@ export class DeploymentChanges {
   }
 
   /**
-   * Records that these containers are about to be stopped, so that they are started again even if the agent crashes.
-   */
-  async noteStop(deploymentId: string, containers: readonly EngineContainer[]): Promise<void> {
-    await this.#update(deploymentId, (record) => beginRestart(record, containers));
-  }
-
-  /**
    * Changes a deployment's record and saves it.
    *
    * @returns whether the record is on the disk
    */
-  async #update(deploymentId: string, change: (record: DeploymentRecord) => DeploymentRecord): Promise<boolean> {
+  async update(deploymentId: string, change: (record: DeploymentRecord) => DeploymentRecord): Promise<boolean> {
     const record = this.#records.get(deploymentId);
     if (record === undefined) throw new Error("a deployment without a record is being changed");
     this.#records.set(deploymentId, change(record));

@@ -13,6 +13,7 @@ import type { Applied } from "../act/apply_steps.ts";
 import { Cleanup } from "../act/cleanup.ts";
 import { DeliveredSecrets, type ReadDelivered } from "../act/delivered_secrets.ts";
 import { DeploymentChanges } from "../act/deployment_changes.ts";
+import { stopAnnouncer } from "../act/planned_stops.ts";
 import { SlotAttempts, type SlotAttemptsOptions } from "../act/slot_attempts.ts";
 import type { DesiredState } from "../desired_state.ts";
 import type { FormerIds } from "../former_ids.ts";
@@ -110,7 +111,14 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   const fetching = { secrets, pullReports, images, puller, prefetch };
 
   const upkeepAttempts = new SlotAttempts(backoff);
-  const changes = new DeploymentChanges({ ...options, downtimes, restarts, save, onEnd: onTrialEnd });
+  const comebacks = new Comebacks(clock);
+  const announceStop = stopAnnouncer({
+    downtimes,
+    restarts,
+    keepReady: (deploymentId) => comebacks.expect(deploymentId),
+    updateRecord: (deploymentId, amend) => changes.update(deploymentId, amend),
+  });
+  const changes: DeploymentChanges = new DeploymentChanges({ ...options, announceStop, save, onEnd: onTrialEnd });
   const cleanup = new Cleanup({ ...options, changes, images, puller, secrets, volumes });
   const onApplied = (applied: Applied) => {
     cleanup.note(applied);
@@ -118,15 +126,13 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   };
   const acting = { upkeepAttempts, changes, cleanup, onApplied };
 
-  const comebacks = new Comebacks(clock);
-  const onRestart = (deploymentId: string) => comebacks.expect(deploymentId);
-  const requestedRestarts = new RequestedRestarts({ ...options, downtimes, onRestart }, restarts, changes);
+  const requestedRestarts = new RequestedRestarts({ ...options, announceStop, changes, downtimes });
   const remedies = {
     requestedRestarts,
     fullLayers: new FullLayers({ changes, images, restarter: requestedRestarts }),
     crashLoops: new CrashLoops({ ...options, identities }, restarts),
-    lateDns: new LateDns({ ...options, downtimes, identities }, restarts, changes),
-    misplaced: new MisplacedContainers({ ...options, downtimes, identities, onRestart, restarts }),
+    lateDns: new LateDns({ ...options, announceStop, changes, identities }),
+    misplaced: new MisplacedContainers({ ...options, announceStop, identities }),
     outdated: new OutdatedContainers(clock, upkeepAttempts, requestedRestarts),
   };
 

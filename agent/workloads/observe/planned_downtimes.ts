@@ -8,7 +8,14 @@ import type { WorkloadContainer } from "../../../contracts/containers/podman_wor
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Ownership } from "../container_labels.ts";
 import type { DeploymentRecord, KeptDowntime, KeptWorkloads } from "../kept_workloads.ts";
-import { type Downtime, isExcused } from "../plan/excused_exits.ts";
+import {
+  afterInterruption,
+  type Interruption,
+  isAwayAt,
+  isExcused,
+  type PlannedDowntime,
+  type ServerState,
+} from "../plan/excused_exits.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
 import { slotKey } from "../plan/plan_slots.ts";
 
@@ -25,7 +32,7 @@ export class PlannedDowntimes {
   readonly #bootId: string;
   readonly #records: () => ReadonlyMap<string, DeploymentRecord>;
   /** The latest downtime of each deployment, keyed by deployment ID. */
-  readonly #downtimes = new Map<string, Downtime>();
+  readonly #downtimes = new Map<string, PlannedDowntime>();
 
   constructor(clock: Clock, bootId: string, records: () => ReadonlyMap<string, DeploymentRecord>) {
     this.#clock = clock;
@@ -37,26 +44,18 @@ export class PlannedDowntimes {
   restore({ bootId = this.#bootId, downtimes = [] }: Kept): void {
     for (const downtime of downtimes) this.#resume(downtime);
     if (bootId === this.#bootId) return;
-    for (const deploymentId of this.#records().keys()) this.beginAsAtBoot(deploymentId);
+    for (const deploymentId of this.#records().keys()) this.begin(deploymentId, { kind: "boot" });
   }
 
-  #resume({ deploymentId, endsAtS = {}, servers, touched }: KeptDowntime): void {
-    const endsMs = new Map(servers.map((server) => [server, Infinity]));
-    for (const [server, atS] of Object.entries(endsAtS)) {
+  #resume({ deploymentId, endsAtS = {}, servers: names, touched }: KeptDowntime): void {
+    const servers = new Map<string, ServerState>(names.map((name) => [name, { kind: "stopped" }]));
+    for (const [name, atS] of Object.entries(endsAtS)) {
       // The wall clock may have been set back since the end was saved.
       const leftMs = Math.min(atS * 1_000 - this.#clock.nowMs(), SERVER_START_MS);
       // A downtime that is over still excuses the exits that this process finds at its first listing.
-      endsMs.set(server, this.#clock.monotonicMs() + Math.max(0, leftMs));
+      servers.set(name, { kind: "started", endsMs: this.#clock.monotonicMs() + Math.max(0, leftMs) });
     }
-    this.#downtimes.set(deploymentId, { endsMs, touched });
-  }
-
-  /** Notes that all containers of a deployment start again unchanged. */
-  beginAsAtBoot(deploymentId: string): void {
-    const containers = this.#containersOf(deploymentId);
-    // The start of a dependant must not excuse the crashes of its server.
-    const named = containers.flatMap(({ dependsOn = [] }) => dependsOn).map(({ name }) => name);
-    this.begin(deploymentId, containers.map(({ name }) => name), [...new Set(named)]);
+    this.#downtimes.set(deploymentId, { servers, excusedByDependenciesOnly: touched });
   }
 
   /** What to save for the next agent process. A container that is alone in its deployment has no clients there. */
@@ -67,32 +66,34 @@ export class PlannedDowntimes {
     return { bootId: this.#bootId, ...downtimes.length > 0 && { downtimes } };
   }
 
-  #toKeep(deploymentId: string, { endsMs, touched }: Downtime): KeptDowntime {
+  #toKeep(deploymentId: string, downtime: PlannedDowntime): KeptDowntime {
     const names = this.#containersOf(deploymentId).map(({ name }) => name);
-    const leftMs = (name: string) => (endsMs.get(name) ?? 0) - this.#clock.monotonicMs();
-    const servers = names.filter((name) => leftMs(name) > 0);
-    const started = servers.filter((name) => leftMs(name) < Infinity);
-    const ends = started.map((name) => [name, Math.round((this.#clock.nowMs() + leftMs(name)) / 1_000)] as const);
-    return {
-      deploymentId,
-      servers,
-      touched: names.filter((name) => touched.includes(name)),
-      endsAtS: Object.fromEntries(ends),
-    };
+    const monotonicMs = this.#clock.monotonicMs();
+    const servers: string[] = [];
+    const endsAtS: Record<string, number> = {};
+    for (const name of names) {
+      const state = downtime.servers.get(name);
+      if (state === undefined || !isAwayAt(state, monotonicMs)) continue;
+      servers.push(name);
+      if (state.kind === "stopped") continue;
+      endsAtS[name] = Math.round((this.#clock.nowMs() + state.endsMs - monotonicMs) / 1_000);
+    }
+    const touched = names.filter((name) => downtime.excusedByDependenciesOnly.includes(name));
+    return { deploymentId, servers, touched, endsAtS };
   }
 
-  /** Notes that the agent is about to stop or create the containers with the names in `servers`. */
-  begin(deploymentId: string, servers: readonly string[], touched = servers): void {
-    const earlier = [...this.#downtimes.get(deploymentId)?.endsMs ?? []];
-    const endsMs = new Map(earlier.filter(([, ms]) => ms > this.#clock.monotonicMs()));
-    for (const server of servers) endsMs.set(server, Infinity);
-    this.#downtimes.set(deploymentId, { endsMs, touched });
+  /** Notes that containers of a deployment are about to be stopped or created. */
+  begin(deploymentId: string, interruption: Interruption): void {
+    const earlier = this.#downtimes.get(deploymentId);
+    const containers = this.#containersOf(deploymentId);
+    this.#downtimes.set(deploymentId, afterInterruption(earlier, interruption, containers, this.#clock.monotonicMs()));
   }
 
   /** Notes a container's start. Only its first start after {@link begin} counts. */
   noteStart({ container, deploymentId }: Name): void {
-    const { endsMs } = this.#downtimes.get(deploymentId) ?? {};
-    if (endsMs?.get(container) === Infinity) endsMs.set(container, this.#clock.monotonicMs() + SERVER_START_MS);
+    const servers = this.#downtimes.get(deploymentId)?.servers;
+    if (servers?.get(container)?.kind !== "stopped") return;
+    servers.set(container, { kind: "started", endsMs: this.#clock.monotonicMs() + SERVER_START_MS });
   }
 
   /**
@@ -101,7 +102,8 @@ export class PlannedDowntimes {
    */
   follow({ deployments, slots, trials }: PassPlan): void {
     for (const [id, { isNew, record }] of deployments) {
-      if (isNew) this.begin(id, record.current?.containers.map(({ name }) => name) ?? []);
+      if (!isNew) continue;
+      this.begin(id, { kind: "containers", names: record.current?.containers.map(({ name }) => name) ?? [] });
     }
     const unstarted = slots.filter(({ awaitsOthers, steps }) =>
       awaitsOthers || steps.some(({ kind }) => kind === "start")
@@ -110,9 +112,9 @@ export class PlannedDowntimes {
       ...unstarted.filter(({ owner }) => !trials.has(owner.deploymentId)),
       ...trials.values().flatMap(({ change }) => change.incoming),
     ].map(({ key }) => key));
-    for (const [deploymentId, { endsMs }] of this.#downtimes) {
+    for (const [deploymentId, { servers }] of this.#downtimes) {
       if (!deployments.has(deploymentId)) this.#downtimes.delete(deploymentId);
-      for (const container of endsMs.keys()) {
+      for (const container of servers.keys()) {
         if (!awaited.has(slotKey(deploymentId, container))) this.noteStart({ container, deploymentId });
       }
     }
@@ -126,9 +128,11 @@ export class PlannedDowntimes {
 
   /** When to list the containers again. A listing at the end of a downtime tells excused exits from later ones. */
   nextDueMs(listedMs: number): number {
-    const ends = [...this.#downtimes].filter(([id, { endsMs }]) => endsMs.size > 1 || this.#containersOf(id).length > 1)
-      .flatMap(([, { endsMs }]) => [...endsMs.values()])
-      .filter((endsMs) => endsMs > listedMs && endsMs < Infinity);
+    const ends = [...this.#downtimes].filter(([id, { servers }]) =>
+      servers.size > 1 || this.#containersOf(id).length > 1
+    )
+      .flatMap(([, { servers }]) => [...servers.values()])
+      .flatMap((state) => state.kind === "started" && state.endsMs > listedMs ? [state.endsMs] : []);
     return ends.length === 0 ? Infinity : Math.min(this.#clock.monotonicMs() + DOWNTIME_LOOK_MS, ...ends);
   }
 

@@ -8,15 +8,60 @@
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 
+/** Which containers of a deployment are about to be stopped or created. */
+export type Interruption =
+  /** All containers start again unchanged. */
+  | { readonly kind: "boot" }
+  | {
+    readonly kind: "containers";
+    readonly names: readonly string[];
+    /** Those of them that a resumed change has started before, and now leaves alone. */
+    readonly alreadyStarted?: readonly string[];
+  };
+
+/** How far an interrupted container has come back. */
+export type ServerState =
+  | { readonly kind: "stopped" }
+  /** It has started, and excuses its clients until `endsMs`, on the monotonic clock. */
+  | { readonly kind: "started"; readonly endsMs: number };
+
 /** The containers of one deployment that changes, rollbacks, restarts or a boot have interrupted. */
-export interface Downtime {
+export interface PlannedDowntime {
+  /** The interrupted containers, by name. */
+  readonly servers: Map<string, ServerState>;
   /**
-   * Until when each interrupted container excuses its clients, by its name and on the monotonic clock. Infinity until
-   * the container has started again.
+   * The containers that only their own dependencies excuse. After a change or a restart, those are the containers that
+   * it has touched. After a boot, they are the containers that others depend on.
    */
-  readonly endsMs: Map<string, number>;
-  /** The containers of the latest interruption. Only their own dependencies excuse them. */
-  readonly touched: readonly string[];
+  readonly excusedByDependenciesOnly: readonly string[];
+}
+
+/** Whether a server is still stopped at `atMs`, or may not serve yet. */
+export function isAwayAt(state: ServerState, atMs: number): boolean {
+  return state.kind === "stopped" || state.endsMs > atMs;
+}
+
+/**
+ * Adds an interruption to a deployment's downtime.
+ *
+ * @param containers All containers of its workload
+ */
+export function afterInterruption(
+  earlier: PlannedDowntime | undefined,
+  interruption: Interruption,
+  containers: readonly WorkloadContainer[],
+  nowMs: number,
+): PlannedDowntime {
+  const servers = new Map([...earlier?.servers ?? []].filter(([, state]) => isAwayAt(state, nowMs)));
+  if (interruption.kind === "boot") {
+    for (const { name } of containers) servers.set(name, { kind: "stopped" });
+    // The start of a dependant must not excuse the crashes of its server.
+    const dependencies = containers.flatMap(({ dependsOn = [] }) => dependsOn).map(({ name }) => name);
+    return { servers, excusedByDependenciesOnly: [...new Set(dependencies)] };
+  }
+  const { alreadyStarted = [], names } = interruption;
+  for (const name of names) if (!alreadyStarted.includes(name)) servers.set(name, { kind: "stopped" });
+  return { servers, excusedByDependenciesOnly: names };
 }
 
 /**
@@ -27,15 +72,15 @@ export interface Downtime {
 export function isExcused(
   name: string,
   containers: readonly WorkloadContainer[],
-  downtime: Downtime,
+  downtime: PlannedDowntime,
   sinceMs: number,
 ): boolean {
-  const servers = [...downtime.endsMs].filter(([server, endsMs]) => server !== name && endsMs > sinceMs);
+  const servers = [...downtime.servers].filter(([server, state]) => server !== name && isAwayAt(state, sinceMs));
   if (servers.length === 0 || containers.find((one) => one.name === name)?.restartPolicy === "no") return false;
   const dependencies = dependenciesOf(name, containers);
-  if (downtime.touched.includes(name)) return servers.some(([server]) => dependencies.has(server));
+  if (downtime.excusedByDependenciesOnly.includes(name)) return servers.some(([server]) => dependencies.has(server));
   // An application that waits for a crashing database never starts, and must not excuse that database for ever.
-  return servers.some(([server, endsMs]) => endsMs < Infinity || !dependenciesOf(server, containers).has(name));
+  return servers.some(([server, { kind }]) => kind === "started" || !dependenciesOf(server, containers).has(name));
 }
 
 /** The names of the containers that `name` depends on, directly or through others. */

@@ -17,12 +17,12 @@ import {
   startContainer,
   StepFailure,
 } from "../act/apply_steps.ts";
+import type { AnnounceStop } from "../act/planned_stops.ts";
 import { podmanName } from "../container_labels.ts";
 import { refusal, type Restarted, type RestartPlan } from "../plan/plan_restart.ts";
 
 export interface RestartOptions extends ApplyOptions {
-  /** Called once it is certain that the containers will be stopped. */
-  readonly onStopping: () => Promise<void>;
+  readonly announceStop: AnnounceStop;
 }
 
 export interface RestartOutcome {
@@ -57,7 +57,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
   const [obstacle] = problems.values();
   if (obstacle !== undefined) return { answer: refusal("Failed", `${obstacle}; no container was touched`), started };
 
-  await options.onStopping();
+  await options.announceStop({ kind: "restart", restart: plan });
   // The containers are stopped in parallel, so that the restart finishes in time even if the agent is shutting down.
   await Promise.all(containers.map((one) => attempt(one, () => (recreates ? discard : stop)(one, options))));
   for (const one of containersWithoutProblem()) {

@@ -18,11 +18,10 @@ import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine, EngineContainer } from "../../podman/port.ts";
 import type { Blockers } from "../../reporting/heartbeat.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
+import type { AnnounceStop } from "../act/planned_stops.ts";
 import { ownershipOf } from "../container_labels.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { ContainerIdentities } from "../observe/container_identities.ts";
-import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
-import type { RestartCounts } from "../observe/restart_counts.ts";
 import { belongsTo, containerOf, type Owned, runOf } from "../plan/deployment_record.ts";
 import { isAwaitedJob } from "../plan/plan_slots.ts";
 
@@ -42,14 +41,14 @@ interface LateDnsOptions {
   readonly engine: Pick<ContainerEngine, "isDiskFull" | "networking" | "stop">;
   readonly blockers: Pick<Blockers, "set">;
   readonly gate: MutationGate;
-  readonly downtimes: Pick<PlannedDowntimes, "beginAsAtBoot">;
+  readonly announceStop: AnnounceStop;
+  readonly changes: Pick<DeploymentChanges, "records">;
   readonly identities: Pick<ContainerIdentities, "start">;
   readonly clock: Clock;
   readonly log: Logger;
   readonly onProgress: () => void;
 }
 
-type Changes = Pick<DeploymentChanges, "noteStop" | "records">;
 type Serving = Owned & { readonly wanted: WorkloadContainer };
 
 /** The last check of a container. */
@@ -67,8 +66,6 @@ interface Check {
 
 export class LateDns {
   readonly #options: LateDnsOptions;
-  readonly #restarts: Pick<RestartCounts, "ignoreNextStart">;
-  readonly #changes: Changes;
   /** The last check of each container, keyed by container ID. */
   readonly #checks = new Map<string, Check>();
   /**
@@ -78,10 +75,8 @@ export class LateDns {
   /** The device's name servers when they were last read. Undefined while there is no container to update. */
   #servers: string | undefined;
 
-  constructor(options: LateDnsOptions, restarts: Pick<RestartCounts, "ignoreNextStart">, changes: Changes) {
+  constructor(options: LateDnsOptions) {
     this.#options = options;
-    this.#restarts = restarts;
-    this.#changes = changes;
   }
 
   /**
@@ -176,11 +171,11 @@ export class LateDns {
    * Finds the containers that started before the device had a name server, and that the agent is allowed to restart.
    */
   async #findLate(containers: readonly EngineContainer[]): Promise<Serving[]> {
-    const { engine, onProgress } = this.#options;
+    const { changes, engine, onProgress } = this.#options;
     // Restart nothing while any deployment is switching to new containers, because a restart would fail their trial.
     // Restarting just the other deployments would not help. Podman sets up outside access once for all its networks,
     // and does so again only after all their containers have stopped.
-    if (this.#changes.records.values().some(({ switching }) => switching?.next)) return [];
+    if (changes.records.values().some(({ switching }) => switching?.next)) return [];
     const late: Serving[] = [];
     for (const one of containers.flatMap((container) => this.#findRestartable(container) ?? [])) {
       onProgress();
@@ -197,7 +192,7 @@ export class LateDns {
    */
   #findRestartable(container: EngineContainer): Serving | undefined {
     const owner = ownershipOf(this.#options.deviceId, container);
-    const current = owner && this.#changes.records.get(owner.deploymentId)?.current;
+    const current = owner && this.#options.changes.records.get(owner.deploymentId)?.current;
     const wanted = current && containerOf(current, owner);
     if (!wanted || !belongsTo(current, { owner }) || this.#restarted.has(container.id)) return undefined;
     const isJob = wanted.restartPolicy === "no" || isAwaitedJob(wanted.name, current.containers);
@@ -209,16 +204,12 @@ export class LateDns {
    * agent's reconcile loop to start.
    */
   async #restart(late: readonly Serving[]): Promise<void> {
-    const { downtimes, engine, identities, log, onProgress } = this.#options;
+    const { announceStop, engine, identities, log, onProgress } = this.#options;
     const containers = late.map(({ container }) => container.name).join(" ");
     log.info("restarting containers that started before the device had a name server", { containers });
-    for (const { container, owner, wanted } of late) {
-      this.#restarted.add(container.id);
-      downtimes.beginAsAtBoot(owner.deploymentId);
-      this.#restarts.ignoreNextStart(container.id);
-      // Record that the agent stops this container. Otherwise, if it exits with 0 on the stop signal, the agent would
-      // mistake it for a finished job.
-      if (wanted.restartPolicy === "on-failure") await this.#changes.noteStop(owner.deploymentId, [container]);
+    for (const one of late) {
+      this.#restarted.add(one.container.id);
+      await announceStop({ kind: "late-dns", ...one });
     }
     await Promise.allSettled(late.map(({ container }) => engine.stop(container.id)));
     for (const one of late.filter(({ wanted }) => !wanted.dependsOn?.length)) {

@@ -10,18 +10,15 @@
  */
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { Logger } from "../../../lib/log.ts";
+import type { EngineContainer } from "../../podman/port.ts";
 import type { ApplyOptions } from "../act/apply_steps.ts";
-import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
-import type { RestartCounts } from "../observe/restart_counts.ts";
+import type { AnnounceStop } from "../act/planned_stops.ts";
 import { sharesNetwork } from "../plan/plan_addresses.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 
 interface MisplacedOptions extends Pick<ApplyOptions, "engine" | "gate" | "identities"> {
-  readonly downtimes: Pick<PlannedDowntimes, "begin">;
+  readonly announceStop: AnnounceStop;
   readonly log: Logger;
-  readonly restarts: Pick<RestartCounts, "ignoreNextStart">;
-  /** Called before a container of a deployment is stopped. */
-  readonly onRestart: (deploymentId: string) => void;
 }
 
 export class MisplacedContainers {
@@ -44,22 +41,20 @@ export class MisplacedContainers {
       if (slot.state.kind !== "present" || slot.wanted?.restartPolicy === "no") continue;
       const { container } = slot.state;
       if (!identities.isMisplaced(container) || this.#restarted.has(container.id)) continue;
-      return (await gate.run(() => this.#restart(slot, container.id))).admitted;
+      return (await gate.run(() => this.#restart(slot, container))).admitted;
     }
     return false;
   }
 
-  async #restart(slot: SlotPlan, id: string): Promise<void> {
-    const { downtimes, engine, identities, log, onRestart, restarts } = this.#options;
-    const { container, deployment, deploymentId } = slot.owner;
+  async #restart(slot: SlotPlan, misplaced: EngineContainer): Promise<void> {
+    const { announceStop, engine, identities, log } = this.#options;
+    const { container, deployment } = slot.owner;
     log.info("restarting a container to give it back its address", { deployment, container });
-    this.#restarted.add(id);
-    onRestart(deploymentId);
-    downtimes.begin(deploymentId, [container]);
-    restarts.ignoreNextStart(id);
+    this.#restarted.add(misplaced.id);
+    await announceStop({ kind: "misplaced", owner: slot.owner, container: misplaced });
     try {
-      await engine.stop(id, slot.wanted?.restartPolicy === "on-failure");
-      await identities.start(slot, id);
+      await engine.stop(misplaced.id, slot.wanted?.restartPolicy === "on-failure");
+      await identities.start(slot, misplaced.id);
     } catch (error) {
       if (!isFleetError(error)) throw error;
       log.warn("cannot restart a container", { deployment, container, error: errorText(error) });

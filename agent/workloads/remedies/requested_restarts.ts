@@ -15,21 +15,21 @@ import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ApplyOptions } from "../act/apply_steps.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
+import type { AnnounceStop } from "../act/planned_stops.ts";
 import { type ListingOptions, listOwn } from "../former_ids.ts";
 import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
-import type { RestartCounts } from "../observe/restart_counts.ts";
-import { exitOf, planRestart, refusal, type RestartPlan, switchRefusal } from "../plan/plan_restart.ts";
+import { exitOf, planRestart, refusal, switchRefusal } from "../plan/plan_restart.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
 
 interface RequestedRestartsOptions extends ListingOptions {
+  readonly announceStop: AnnounceStop;
+  readonly changes: Pick<DeploymentChanges, "records">;
   readonly clock: Clock;
-  readonly downtimes: Pick<PlannedDowntimes, "begin" | "excuses">;
+  readonly downtimes: Pick<PlannedDowntimes, "excuses">;
   readonly log: Logger;
   /** How long a restarted container must run to count as staying up. */
   readonly provenMs: number;
-  /** Called before containers of a deployment are stopped. */
-  readonly onRestart: (deploymentId: string) => void;
 }
 
 /** A restart or recreation of a container that the agent decides on by itself, to fix a problem. */
@@ -51,18 +51,10 @@ function refusalOutcome(answer: RestartAnswer): RestartOutcome {
 
 export class RequestedRestarts {
   readonly #options: RequestedRestartsOptions;
-  readonly #restarts: Pick<RestartCounts, "ignoreNextStart">;
-  readonly #changes: Pick<DeploymentChanges, "noteStop" | "records">;
   #request: Request | undefined;
 
-  constructor(
-    options: RequestedRestartsOptions,
-    restarts: Pick<RestartCounts, "ignoreNextStart">,
-    changes: Pick<DeploymentChanges, "noteStop" | "records">,
-  ) {
+  constructor(options: RequestedRestartsOptions) {
     this.#options = options;
-    this.#restarts = restarts;
-    this.#changes = changes;
   }
 
   /**
@@ -90,7 +82,7 @@ export class RequestedRestarts {
   }
 
   #switchRefusal({ deployment }: RestartTarget): RestartAnswer | undefined {
-    return switchRefusal(deployment, this.#changes.records.values());
+    return switchRefusal(deployment, this.#options.changes.records.values());
   }
 
   /** Waits a while after a restart, and adds an `Exited` problem to the answer if a container has not stayed up. */
@@ -156,24 +148,15 @@ export class RequestedRestarts {
     slots: readonly SlotPlan[],
     options: ApplyOptions,
   ): Promise<RestartOutcome> {
-    const { log } = this.#options;
+    const { announceStop, log } = this.#options;
     const plan = this.#switchRefusal(target) ?? planRestart(target, slots);
     if (!("containers" in plan)) return refusalOutcome(plan);
     const containers = plan.containers.map(({ container }) => container.name).join(" ");
     log.info(`${plan.recreates ? "recreating" : "restarting"} containers ${why}`, { containers });
-    const mutation = await options.gate.run(() =>
-      applyRestart(plan, { ...options, onStopping: () => this.#recordIntendedStop(plan) })
-    );
+    const mutation = await options.gate.run(() => applyRestart(plan, { ...options, announceStop }));
     if (!mutation.admitted) return refusalOutcome(refusal("Busy", "its agent is stopping"));
     const { problem } = mutation.value.answer;
     if (problem !== undefined) log.warn("cannot restart a container", { error: problem.message });
     return mutation.value;
-  }
-
-  async #recordIntendedStop({ containers, deploymentId }: RestartPlan): Promise<void> {
-    this.#options.onRestart(deploymentId);
-    this.#options.downtimes.begin(deploymentId, containers.map(({ name }) => name));
-    await this.#changes.noteStop(deploymentId, containers.map(({ container }) => container));
-    for (const { container } of containers) this.#restarts.ignoreNextStart(container.id);
   }
 }
