@@ -232,3 +232,12 @@ test("a client that never recovers fails its trial, however often the agent resu
   }
   assertEquals(runs(world).filter((run) => run.startsWith("db")), ["db 1"]);
 });
+
+test("an application that exits at once after its migration is rolled back within seconds", async (world) => {
+  const job = app("migrate", "1", undefined, { restartPolicy: "no" });
+  desire(world, [...stack("1", "2", "1", { dependsOn: [{ name: "migrate", condition: "completed" }] }), job]);
+  await world.clock.advance(1_000);
+  world.engine.exit(idOf(world, "migrate_next"), 0);
+  await exitFor(world, 3, "api");
+  assertEquals([view(world)?.serving, runs(world)], ["restored", ["api 1", "db 1", "worker 1"]]);
+});

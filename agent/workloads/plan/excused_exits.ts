@@ -2,11 +2,13 @@
  * Decides whether a container's exit is excused, and so is no crash. Many programs exit while their server is away, and
  * rely on their restart policy. That is no fault of theirs if the agent or a boot took the server away.
  *
- * Any container can be a server, because `dependsOn` is optional. This module has no side effects.
+ * Any container can be a server, because `dependsOn` is optional. The exception is a job that the client has waited
+ * for, since that job has ended before the client starts. This module has no side effects.
  *
  * @module
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import { isAwaitedJob } from "./plan_slots.ts";
 
 /** Which containers of a deployment are about to be stopped or created. */
 export type Interruption =
@@ -75,9 +77,11 @@ export function isExcused(
   downtime: PlannedDowntime,
   sinceMs: number,
 ): boolean {
-  const servers = [...downtime.servers].filter(([server, state]) => server !== name && isAwayAt(state, sinceMs));
-  if (servers.length === 0 || containers.find((one) => one.name === name)?.restartPolicy === "no") return false;
+  const away = [...downtime.servers].filter(([server, state]) => server !== name && isAwayAt(state, sinceMs));
+  if (away.length === 0 || containers.find((one) => one.name === name)?.restartPolicy === "no") return false;
   const dependencies = dependenciesOf(name, containers);
+  const waiters = containers.filter((one) => one.name === name || dependencies.has(one.name));
+  const servers = away.filter(([server]) => !isAwaitedJob(server, waiters));
   if (downtime.excusedByDependenciesOnly.includes(name)) return servers.some(([server]) => dependencies.has(server));
   // An application that waits for a crashing database never starts, and must not excuse that database for ever.
   return servers.some(([server, { kind }]) => kind === "started" || !dependenciesOf(server, containers).has(name));
