@@ -25,7 +25,7 @@ interface PlanOptions extends ApplyOptions, Pick<ChangeOptions, "provenMs" | "re
   readonly gate: MutationGate;
   readonly desiredState: () => DesiredState;
   readonly outage: Pick<PodmanOutage, "isOngoing">;
-  readonly restarts: Pick<RestartCounts, "isBackingOff">;
+  readonly restarts: Pick<RestartCounts, "isBackingOff" | "longestPauseMsOf">;
   readonly upkeepAttempts: SlotAttempts;
   readonly changes: DeploymentChanges;
   readonly clock: Clock;
@@ -105,11 +105,11 @@ async function fetchAll(deploymentId: string, { upkeep }: PassPlan, options: Pla
 }
 
 function remember(slot: SlotPlan, applied: Applied, options: PlanOptions): void {
-  const { changes, clock, desiredState, log, upkeepAttempts } = options;
+  const { changes, clock, desiredState, log, restarts, upkeepAttempts } = options;
   const { container, deployment, deploymentId } = slot.owner;
   const nowMs = clock.monotonicMs();
   if (applied.kind === "done") {
-    upkeepAttempts.recordSuccess(slot, nowMs);
+    upkeepAttempts.recordSuccess(slot, nowMs, restarts.longestPauseMsOf(slot));
     if (isRemoved(desiredState(), deploymentId)) changes.attempts.retryStarts(nowMs);
     const steps = slot.steps.map(({ kind }) => kind).join(" ");
     log.state(`slot ${slot.key}`, "container changed", { deployment, container, steps });

@@ -119,7 +119,7 @@ export class SlotAttempts {
     const attempts = this.#ensureAttempts(slot);
     if (slot.steps.length === 0) attempts.failure = null;
     const isStable = slot.state.kind === "present" && nowMs - attempts.unstableMs >= RESTART_STABLE_MS;
-    if (slot.steps.length === 0 && isStable) attempts.tries = 0;
+    if (slot.steps.length === 0 && isStable) attempts.tries = attempts.notBeforeMs = 0;
   }
 
   #ensureAttempts(slot: SlotPlan): Attempts {
@@ -139,12 +139,15 @@ export class SlotAttempts {
   /**
    * Records that all planned steps for a container succeeded. Even a success lengthens the delay before the next
    * action. So if a container keeps breaking after each repair, the agent repairs it less and less often.
+   *
+   * @param longestPauseMs Limits that delay, so that it cannot outlast the pause of a crash loop
    */
-  recordSuccess(slot: SlotPlan, nowMs: number): void {
+  recordSuccess(slot: SlotPlan, nowMs: number, longestPauseMs: number): void {
     const attempts = this.#ensureAttempts(slot);
     attempts.failure = null;
     attempts.unstableMs = nowMs;
     this.#pause(attempts, nowMs, attempts.tries++ - 1);
+    attempts.notBeforeMs = Math.min(attempts.notBeforeMs, nowMs + longestPauseMs);
   }
 
   /**

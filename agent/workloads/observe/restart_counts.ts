@@ -28,6 +28,12 @@ export const LOOP_RESTARTS_MIN = 3;
 export const BACKOFF_MIN_MS = 10_000;
 /** The longest delay before restarting a crashing or unhealthy container, in ms. */
 const BACKOFF_MAX_MS = 5 * 60_000;
+/**
+ * The longest delay early in a crash loop, in ms. It is Docker's limit, and brings a client back soon after its server.
+ */
+const EARLY_BACKOFF_MAX_MS = 60_000;
+/** How long a crash loop gets that shorter delay, in ms. Each cycle is reported, which a metered link cannot afford. */
+const EARLY_LOOP_MS = 60 * 60_000;
 
 /** The pause that a crashing or unhealthy container gets before its next start or restart. */
 export interface ContainerBackoff {
@@ -65,6 +71,8 @@ interface Watched {
   isLooping: boolean;
   /** When a restart was last seen. */
   restartedMs: number;
+  /** When the first restart since the container was last stable was seen. */
+  unstableSinceMs?: number | undefined;
   backoffs: number;
   /** The earliest time at which the agent will start or restart this container again. */
   notBeforeMs: number;
@@ -177,8 +185,11 @@ export class RestartCounts {
     const hasBackedOff = watched.notBeforeMs > watched.restartedMs;
     const isUnstable = watched.recent > 0 || hasBackedOff;
     if (restarts > 0 || isUnstable && starts.all > 0) watched.restartedMs = nowMs;
+    if (restarts > 0) watched.unstableSinceMs ??= nowMs;
     const isWell = !observation.isDown && observation.container.health !== "unhealthy";
-    if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) watched.recent = watched.backoffs = 0;
+    if (!isWell || nowMs - watched.restartedMs < RESTART_STABLE_MS) return;
+    watched.recent = watched.backoffs = 0;
+    watched.unstableSinceMs = undefined;
   }
 
   /**
@@ -199,10 +210,18 @@ export class RestartCounts {
     watched.isStopExcused = isLooping && watched.observation.isExcused;
     // The pause for excused exits does not grow. A long one would hide a broken client until the soak is over.
     const earlierBackoffs = watched.isStopExcused ? 0 : watched.backoffs++;
-    const backoffMs = doubledMs(earlierBackoffs, { minMs: BACKOFF_MIN_MS, maxMs: BACKOFF_MAX_MS });
+    const maxMs = isLooping ? this.longestPauseMsOf(slot) : BACKOFF_MAX_MS;
+    const backoffMs = doubledMs(earlierBackoffs, { minMs: BACKOFF_MIN_MS, maxMs });
     watched.notBeforeMs = nowMs + backoffMs;
     watched.isLooping = false;
     return { id, isLooping, backoffMs };
+  }
+
+  /** The longest that the agent may wait before it starts a container that has exited, in ms. */
+  longestPauseMsOf(slot: SlotPlan): number {
+    const sinceMs = this.#watchedOf(slot)?.unstableSinceMs;
+    const isEarly = sinceMs !== undefined && this.#clock.monotonicMs() - sinceMs < EARLY_LOOP_MS;
+    return isEarly ? EARLY_BACKOFF_MAX_MS : BACKOFF_MAX_MS;
   }
 
   #watchedOf({ state }: SlotPlan): Watched | undefined {

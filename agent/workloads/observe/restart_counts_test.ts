@@ -60,15 +60,17 @@ test(
 
 for (const restartPolicy of ["always", "on-failure"] as const) {
   test(
-    `a crash loop backs off up to 5 minutes under the policy ${restartPolicy}`,
+    `a crash loop backs off up to a minute for an hour, and then 5 minutes, under the policy ${restartPolicy}`,
     { restartPolicy },
     async (world, id) => {
       let crashes = 0;
-      const stops = await stopsWhile(world, 1_100, () => {
+      const stops = await stopsWhile(world, 4_600, () => {
         world.engine.restart(id, 3);
         crashes += 3;
       });
-      assertEquals(gapsOf(stops), [10, 20, 40, 80, 160, 300, 300]);
+      const early = stops.filter((second) => second < 3_650);
+      assertEquals(gapsOf(early), [10, 20, 40, ...Array(early.length - 4).fill(60)]);
+      assertEquals(gapsOf(stops).slice(early.length), [300, 300, 300]);
       assertEquals(world.life.view("web-1")?.containers[0]?.restarts, crashes + stops.length);
       assertEquals(world.life.shown.slice(world.life.shown.indexOf("web-1 ready") + 1), [
         "web-1 failed ContainerRestarts",
@@ -97,6 +99,14 @@ test(
     assertEquals(total(), before + 2);
   },
 );
+
+test("a container that Podman does not restart is started within a minute of each exit", {}, async (world, id) => {
+  for (let exits = 0; exits < 12; exits++) {
+    world.engine.exit(id, 1);
+    world.life.loop.wake();
+    await world.until("its start", () => world.running().length === 1, 60_000);
+  }
+});
 
 test("a container that runs for 20 s between crashes is not stopped", {}, async (world, id) => {
   let second = 0;
