@@ -21,6 +21,7 @@ import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts
 import type { Logger } from "../../lib/log.ts";
 import type { Ending } from "../podman/containers/past_runs.ts";
 import { STOPPED_EXIT_CODES } from "../podman/port.ts";
+import { isRerun } from "../workloads/container_labels.ts";
 import type { ContainerOutput } from "./container_output.ts";
 import { NewestLines } from "./newest_lines.ts";
 
@@ -76,7 +77,8 @@ export class LastWords {
   async #save(id: string, ending: Ending, signal: AbortSignal): Promise<void> {
     const { clock, output } = this.#options;
     const container = await output.open(id, signal);
-    if (!container?.hasRun) return;
+    // The lines of a rerun would replace those of the failed change that made the rerun necessary.
+    if (!container?.hasRun || isRerun(container.owner)) return;
     const { exitCode, owner } = container;
     const log = await container.read(SAVED_LINES_MAX);
     const newest = new NewestLines(SAVED_LINES_MAX, SAVED_MAX_BYTES);

@@ -7,6 +7,7 @@ import { silentLogger } from "../../lib/log.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { engineError } from "../podman/engine_error.ts";
+import { rerunOf } from "../workloads/container_labels.ts";
 import { AgentLines } from "./agent_lines.ts";
 import type { ContainerOutput, OwnContainer } from "./container_output.ts";
 import { LastWords } from "./last_words.ts";
@@ -182,6 +183,16 @@ Deno.test("LastWords keeps the last container of each name that has run, for 64 
     await lastWords.save(`web.other${others}`);
   }
   assertEquals([await lastWords.read(APP), (await fileSystem.list("/words")).length], [null, 64]);
+});
+
+Deno.test("LastWords keeps the lines of a failed job when the previous job has run again", async () => {
+  const { add, ask, lastWords } = device();
+  const owner = { deviceId: "d", deploymentId: "", ...APP, container: APP.name, generation: 1, specs: { v1: "" } };
+  for (const [text, changes] of [["fatal", {}], ["restored", { owner: rerunOf(owner) }]] as const) {
+    add("web.app_next", [text], changes);
+    await lastWords.save("web.app_next");
+  }
+  assertEquals((await ask({ container: APP, previous: true })).texts, ["fatal"]);
 });
 
 Deno.test("LastWords claims no clean exit, since a restart resets the code", async () => {

@@ -77,17 +77,34 @@ export function successorName(owner: Pick<Ownership, "container" | "deployment">
 }
 
 /**
- * A fake spec digest for a throwaway container, which only tests that Podman can create it. No real spec has this
- * digest, so any agent that finds the container removes it.
+ * Fake spec digests for throwaway containers. No real spec has such a digest, so an agent that has no use for the
+ * container removes it.
  */
-const REHEARSAL = "rehearsal";
+const THROWAWAY = {
+  /** The container only tests that Podman can create it. */
+  rehearsal: "rehearsal",
+  /** The container runs a finished job once more. */
+  rerun: "rerun",
+} as const;
+
+function withDigest(owner: Ownership, digest: string): Ownership {
+  return { ...owner, specs: Object.fromEntries(Object.keys(owner.specs).map((version) => [version, digest])) };
+}
 
 export function rehearsalOf(owner: Ownership): Ownership {
-  return { ...owner, specs: Object.fromEntries(Object.keys(owner.specs).map((version) => [version, REHEARSAL])) };
+  return withDigest(owner, THROWAWAY.rehearsal);
 }
 
 export function isRehearsal({ specs }: Ownership): boolean {
-  return Object.values(specs).includes(REHEARSAL);
+  return Object.values(specs).includes(THROWAWAY.rehearsal);
+}
+
+export function rerunOf(owner: Ownership): Ownership {
+  return withDigest(owner, THROWAWAY.rerun);
+}
+
+export function isRerun({ specs }: Ownership): boolean {
+  return Object.values(specs).includes(THROWAWAY.rerun);
 }
 
 export function labelsOf(owner: Ownership): Record<string, string> {

@@ -256,6 +256,13 @@ const deploymentRecord = object({
      */
     pending: optional(slotText),
   })),
+  /**
+   * The jobs of `current` that must run once more, because a change has run its own version of them. `endsMs` says when
+   * to stop a job that has started, and is saved like `watch.endsMs`.
+   */
+  reruns: optional(map(containerName, object({ endsMs: optional(integer(0)) }), DEPLOYMENT_CONTAINERS_MAX)),
+  /** Why such a rerun has failed. That holds until the job has another run than `run`, which is `<id>@<start time>`. */
+  failedReruns: optional(map(containerName, object({ run: slotText, error: detail }), DEPLOYMENT_CONTAINERS_MAX)),
 });
 export type DeploymentRecord = Decoded<typeof deploymentRecord>;
 
@@ -282,18 +289,25 @@ const WATCH_STEP_MS = 60_000;
 export function recordsToKeep(records: readonly DeploymentRecord[], nowMs: number): DeploymentRecord[] {
   let bytes = 0;
   return records.map((record) =>
-    withWatchEnd(record, (ms) => Math.max(0, Math.ceil((ms - nowMs) / WATCH_STEP_MS)) * WATCH_STEP_MS)
+    withDeadlines(record, (ms) => Math.max(0, Math.ceil((ms - nowMs) / WATCH_STEP_MS)) * WATCH_STEP_MS)
   )
     .filter((record) => (bytes += new TextEncoder().encode(JSON.stringify(record)).length) <= RECORDS_MAX_BYTES);
 }
 
 export function restoredRecords(records: readonly DeploymentRecord[], nowMs: number): DeploymentRecord[] {
-  return records.map((record) => withWatchEnd(record, (ms) => nowMs + ms));
+  return records.map((record) => withDeadlines(record, (ms) => nowMs + ms));
 }
 
-function withWatchEnd(record: DeploymentRecord, convert: (endsMs: number) => number): DeploymentRecord {
-  const { watch } = record;
-  return watch === undefined ? record : { ...record, watch: { ...watch, endsMs: convert(watch.endsMs) } };
+function withDeadlines(record: DeploymentRecord, convert: (endsMs: number) => number): DeploymentRecord {
+  const { reruns, watch } = record;
+  const converted = Object.entries(reruns ?? {}).map(([name, { endsMs }]) =>
+    [name, endsMs === undefined ? {} : { endsMs: convert(endsMs) }] as const
+  );
+  return {
+    ...record,
+    ...watch && { watch: { ...watch, endsMs: convert(watch.endsMs) } },
+    ...reruns && { reruns: Object.fromEntries(converted) },
+  };
 }
 
 export const keptWorkloads = object({

@@ -401,6 +401,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   phase: oneOf(DEPLOYMENT_PHASES),
   reason: optional(reason),
   error: optional(detail),
+  note: optional(detail),
   failedContainer: optional(containerName),
   healthy: optional(flag),
   serving: optional(servingWorkload),
@@ -451,6 +452,8 @@ export type DeploymentStatus = {
   readonly reason?: string;
   /** Latest error, with the container's name. */
   readonly error?: string;
+  /** A problem that does not keep the deployment from being `ready`, such as a previous job that failed to run again. */
+  readonly note?: string;
   /** The container that failed. */
   readonly failedContainer?: string;
   /**

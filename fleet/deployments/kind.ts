@@ -362,9 +362,13 @@ export function deploymentStatusColumns<T extends DeploymentOnDevice>(
     {
       title: "ERROR",
       cuttable: true,
-      cell: ({ status }) => status.kind === "unreadable" ? status.problem : reportedValue(status)?.error,
+      cell: ({ status }) => status.kind === "unreadable" ? status.problem : problemIn(reportedValue(status)),
     },
   ];
+}
+
+function problemIn(report: DeploymentStatus | undefined): string | undefined {
+  return report?.error ?? report?.note;
 }
 
 /** A report's reason, with the progress of any image pulls: `Pulling (12.0 MiB of 100.0 MiB)`. */

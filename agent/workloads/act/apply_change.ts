@@ -68,6 +68,8 @@ export interface ChangeOptions extends ApplyOptions {
    * @returns whether the record is on disk, so that a restarted agent would know which containers to restore
    */
   begin(): Promise<boolean>;
+  /** Records that a new container has started, in case its predecessor must repair what it overwrites. */
+  noteRun(slot: Incoming): Promise<void>;
   /** Records that the update has succeeded, so the deployment's new version is now the current one. */
   commit(): Promise<void>;
   /** Records that the update was abandoned, so the deployment's old version remains the current one. */
@@ -303,6 +305,7 @@ async function areProven(
       try {
         if (slot.started !== undefined && !backoffEndsMs.has(slot)) downtimes.noteStart(slot.owner);
         else await runForSlot(slot.key, () => startContainer(slot, id, options));
+        await options.noteRun(slot);
       } catch (error) {
         if (!(error instanceof StepFailure) || !mayMigrate(change)) throw error;
         failure ??= error;

@@ -13,6 +13,7 @@ import { commitSwitch } from "../plan/deployment_record.ts";
 import { type ChangePlan, wantsFreedPort } from "../plan/plan_change.ts";
 import type { PassPlan, Trial } from "../plan/plan_pass.ts";
 import type { RecordsPlan } from "../plan/plan_records.ts";
+import { withSuccessorRun } from "../plan/plan_reruns.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { hasMissedWindow } from "../plan/start_deadline.ts";
 import { applyChange, type ChangeOptions } from "./apply_change.ts";
@@ -145,7 +146,7 @@ export class DeploymentChanges {
    */
   async apply(
     change: ChangePlan,
-    options: Omit<ChangeOptions, "begin" | "commit" | "abandon" | "onStarted" | "cancelled">,
+    options: Omit<ChangeOptions, "begin" | "noteRun" | "commit" | "abandon" | "onStarted" | "cancelled">,
   ): Promise<Applied | null> {
     const { announceStop, clock, onEnd } = this.#options;
     const { deploymentId, workload } = change;
@@ -156,6 +157,8 @@ export class DeploymentChanges {
     const applying = applyChange(change, {
       ...options,
       begin: () => announceStop({ kind: "change", change }),
+      noteRun: async ({ wanted }) =>
+        void await this.update(deploymentId, (record) => withSuccessorRun(record, wanted.name)),
       commit: async () =>
         void await this.update(deploymentId, (record) => commitSwitch(record, workload, clock.monotonicMs())),
       abandon: async (outcome) => {

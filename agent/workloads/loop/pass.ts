@@ -17,7 +17,9 @@ import { keptImages } from "../plan/deployment_record.ts";
 import { planContainers } from "../plan/plan_containers.ts";
 import { type Observed, type PassPlan, planPass } from "../plan/plan_pass.ts";
 import { planRecords } from "../plan/plan_records.ts";
+import { withoutReruns } from "../plan/plan_reruns.ts";
 import { type DamageFacts, type SlotPlan, withoutRepairs } from "../plan/plan_slots.ts";
+import { tendReruns } from "../remedies/job_reruns.ts";
 import { report } from "../report/report_plan.ts";
 import type { LoopParts } from "./loop_parts.ts";
 
@@ -116,7 +118,7 @@ async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promi
   // Restart containers that misbehave, or that a user asked to restart, before running the plan's steps. Those steps
   // could otherwise delay a restart for many passes.
   if (await applyRemedy(plan, parts)) return "changed";
-  const replan = (containers: readonly EngineContainer[]) => upkeepDuringChange(containers, parts);
+  const replan = (containers: readonly EngineContainer[]) => upkeepDuringChange(containers, parts, signal);
   const outcome = await applyPlan(plan, { ...parts, slots: plan.upkeep, replan, signal });
   // Return before `lookAgainIn`, which would overwrite the retry delay that a Podman outage may have set.
   if (outcome === "stale") return outcome;
@@ -170,6 +172,7 @@ async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
   // Addresses come first. Otherwise a restarted client could look up an address that is about to change.
   if (await misplaced.tend(plan.upkeep)) return true;
   if (await requestedRestarts.tend(plan.upkeep, parts)) return true;
+  if (await tendReruns(plan, parts)) return true;
   if (await crashLoops.tend(plan.upkeep)) return true;
   if (await lateDns.tend(plan.containers)) return true;
   return await outdated.tend(plan, parts);
@@ -181,9 +184,17 @@ async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
  *
  * Damaged containers are not repaired here. A repair removes the container, which would lose the names of its volumes
  * if the agent has not saved them yet.
+ *
+ * An agent that is stopping cannot wait for a rerun. It starts the job's dependants at once, and leaves the rerun to
+ * the next agent process.
  */
-function upkeepDuringChange(listed: readonly EngineContainer[], parts: LoopParts): readonly SlotPlan[] {
+function upkeepDuringChange(
+  listed: readonly EngineContainer[],
+  parts: LoopParts,
+  signal: AbortSignal,
+): readonly SlotPlan[] {
   const { changes, deviceId, desiredState, interrupted } = parts;
   const damage = withoutRepairs(damageFacts(parts));
-  return planContainers(deviceId, desiredState(), interrupted.markInterrupted(listed), changes.records, damage).slots;
+  const records = signal.aborted ? withoutReruns(changes.records) : changes.records;
+  return planContainers(deviceId, desiredState(), interrupted.markInterrupted(listed), records, damage).slots;
 }

@@ -204,8 +204,9 @@ export function recordFailedRollback(record: DeploymentRecord, desired: string |
 
 /** Returns the deployment's record with `next` as the current workload. Call it once `next` has passed its trial. */
 export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: number): DeploymentRecord {
-  const { current, deploymentId, name, takenBack } = record;
-  const done = { deploymentId, name, current: next, switching: { stopped: [] } };
+  const { current, deploymentId, failedReruns, name, takenBack } = record;
+  const reruns = rerunsAfter(record, next);
+  const done = defined({ deploymentId, name, current: next, switching: { stopped: [] }, reruns, failedReruns });
   if (takenBack !== undefined) return { ...done, takenBack };
   const hasCrashed = Object.values(record.watch?.containers ?? {}).some(({ restarts }) => restarts > 0);
   // Choose the workload to roll back to if `next` crashes. Normally that is `current`, which `next` replaces. If
@@ -214,6 +215,15 @@ export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: nu
   const previous = current?.wasHealthy && !hasCrashed ? current : record.watch && record.previous;
   if (previous === undefined || sameContainers(previous, next)) return done;
   return { ...done, previous, ...next.rollBack && { watch: { endsMs: nowMs + WATCH_MS, containers: {} } } };
+}
+
+/** The reruns that a committed change leaves to do. An earlier change has caused them, for jobs that `next` keeps. */
+function rerunsAfter({ current, reruns = {} }: DeploymentRecord, next: Workload): DeploymentRecord["reruns"] {
+  const only = (name: string, workload?: Workload) => ({
+    containers: workload?.containers.filter((container) => container.name === name) ?? [],
+  });
+  const kept = Object.entries(reruns).filter(([name]) => sameContainers(only(name, current), only(name, next)));
+  return kept.length === 0 ? undefined : Object.fromEntries(kept);
 }
 
 /** The observed state of a deployment's current containers. */

@@ -9,6 +9,7 @@
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { isAwaitedJob } from "./plan_slots.ts";
+import { dependenciesOf } from "./start_order.ts";
 
 /** Which containers of a deployment are about to be stopped or created. */
 export type Interruption =
@@ -85,14 +86,4 @@ export function isExcused(
   if (downtime.excusedByDependenciesOnly.includes(name)) return servers.some(([server]) => dependencies.has(server));
   // An application that waits for a crashing database never starts, and must not excuse that database for ever.
   return servers.some(([server, { kind }]) => kind === "started" || !dependenciesOf(server, containers).has(name));
-}
-
-/** The names of the containers that `name` depends on, directly or through others. */
-function dependenciesOf(name: string, containers: readonly WorkloadContainer[]): Set<string> {
-  const found = new Set([name]);
-  for (const next of found) {
-    for (const dependency of containers.find((one) => one.name === next)?.dependsOn ?? []) found.add(dependency.name);
-  }
-  found.delete(name);
-  return found;
 }

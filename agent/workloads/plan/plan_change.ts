@@ -72,7 +72,7 @@ export interface ChangePlan {
   readonly isResumed: boolean;
   /**
    * Whether the change has to wait for a container that is busy, paused, not ready, or has yet to be renamed or
-   * removed.
+   * removed, or for the rerun of a job.
    */
   readonly isBlocked: boolean;
   /**

@@ -25,6 +25,7 @@ import {
   workloadOf,
 } from "./deployment_record.ts";
 import { type ChangePlan, planChange } from "./plan_change.ts";
+import { planReruns, type Rerun, withoutObsoleteReruns } from "./plan_reruns.ts";
 import {
   type DamageFacts,
   leavingSlots,
@@ -56,6 +57,7 @@ interface DeploymentPlan {
    */
   readonly isNew: boolean;
   readonly change: ChangePlan | undefined;
+  readonly reruns: readonly Rerun[];
 }
 
 export interface ContainerPlan {
@@ -118,15 +120,23 @@ function planDeployment(
   found: readonly Own[],
   facts: DamageFacts,
 ): { deployment: DeploymentPlan; slots: SlotPlan[] } {
-  const record = reconcileRecord(withoutFormerSecrets(kept, deviceId), desired, found);
-  const own = found.map((one) => mustRunAgain(one, record.current) ? asUnstarted(one) : one);
+  const reconciled = reconcileRecord(withoutFormerSecrets(kept, deviceId), desired, found);
+  const record = withoutObsoleteReruns(reconciled, found);
+  const reruns = planReruns(deviceId, record, found);
+  const own = found.filter(({ container }) => reruns.every(({ copy }) => copy !== container))
+    .map((one) => mustRunAgain(one, record.current) ? asUnstarted(one) : one);
   const aim = targetWorkloadOf(record, desired);
   const planned = planUpkeep(deviceId, record, aim, own, facts);
   const ordering = record.switching?.next ?? record.current;
-  const slots = ordering === undefined ? planned : inStartOrder(planned, ordering, own);
-  const change = aim && planChange(deviceId, record, aim, own, slots);
+  const rerunning = reruns.map(({ slot }) => slot.wanted.name);
+  const slots = ordering === undefined ? planned : inStartOrder(planned, ordering, own, rerunning);
+  const changing = aim && planChange(deviceId, record, aim, own, slots);
+  // A job's copy has the name that a change would give the job's successor. The copy's time is limited, so the change
+  // can wait.
+  const hasCopy = reruns.some(({ copy }) => copy !== undefined);
+  const change = changing && hasCopy ? { ...changing, isBlocked: true } : changing;
   const isNew = own.length === 0 && record.switching === undefined;
-  const deployment = { record, revision: desired && revisionOf(desired), isNew, change };
+  const deployment = { record, revision: desired && revisionOf(desired), isNew, change, reruns };
   if (!change?.isResumed) return { deployment, slots };
   // The agent is resuming an interrupted change. That change has its own steps for the containers that it adds,
   // replaces or removes, so return only the plans of the other containers.

@@ -56,7 +56,7 @@ export interface SlotPlan {
   readonly imageId?: string | undefined;
   readonly state: SlotState;
   readonly steps: readonly Step[];
-  /** Set if the container is to start once its dependencies allow it. */
+  /** Set if the container is to start once its dependencies allow it, or is a job whose rerun has not ended. */
   readonly awaitsOthers?: true;
 }
 

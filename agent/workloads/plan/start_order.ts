@@ -18,13 +18,23 @@ type Dependency = NonNullable<WorkloadContainer["dependsOn"]>[number];
 /**
  * Postpones the start of each container whose dependencies are not ready. Its other steps, such as creating it, stay in
  * the plan.
+ *
+ * @param rerunning The names of the jobs that have to run once more. Their earlier success does not count until then
  */
-export function inStartOrder(slots: readonly SlotPlan[], workload: Workload, own: readonly Owned[]): SlotPlan[] {
+export function inStartOrder(
+  slots: readonly SlotPlan[],
+  workload: Workload,
+  own: readonly Owned[],
+  rerunning: readonly string[],
+): SlotPlan[] {
   const known = [...own, ...presentIn(slots)];
   return slots.map((slot) => {
+    if (rerunning.includes(slot.owner.container)) return { ...slot, awaitsOthers: true };
     const steps = slot.steps.filter(({ kind }) => kind !== "start");
     if (slot.wanted === undefined || steps.length === slot.steps.length) return slot;
-    return awaitedBy(slot.wanted, workload, known).length === 0 ? slot : { ...slot, steps, awaitsOthers: true };
+    const mustWait = awaitedBy(slot.wanted, workload, known).length > 0 ||
+      awaitsRerun(slot.wanted, workload, rerunning);
+    return mustWait ? { ...slot, steps, awaitsOthers: true } : slot;
   });
 }
 
@@ -48,6 +58,21 @@ export function awaitedBy({ dependsOn = [] }: WorkloadContainer, workload: Workl
       return wanted !== undefined && meets(one.container, wanted, dependency) && belongsTo(workload, one);
     });
   return dependsOn.filter((dependency) => !isMet(dependency)).map(({ name }) => name);
+}
+
+/** The names of the containers that `name` depends on, directly or through others. */
+export function dependenciesOf(name: string, containers: readonly WorkloadContainer[]): Set<string> {
+  const found = new Set([name]);
+  for (const next of found) {
+    for (const dependency of containers.find((one) => one.name === next)?.dependsOn ?? []) found.add(dependency.name);
+  }
+  found.delete(name);
+  return found;
+}
+
+/** Whether a container has to wait for one of the `rerunning` jobs, which it may depend on through other containers. */
+export function awaitsRerun({ name }: WorkloadContainer, workload: Workload, rerunning: readonly string[]): boolean {
+  return rerunning.some((job) => dependenciesOf(name, workload.containers).has(job));
 }
 
 /** Finds the running containers whose first successful health check one of the `waiting` containers needs. */

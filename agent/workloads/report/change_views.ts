@@ -15,6 +15,9 @@ import { changesOf, type PassPlan, successorsWith, type Trial } from "../plan/pl
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from "./deployment_view.ts";
 
+/** The longest note of a status, in characters. The status must still fit its size limit beside the longest error. */
+const NOTE_MAX_CHARS = 256;
+
 /** The agent's knowledge of how the updates of its deployments have gone so far. */
 interface ChangeFacts {
   /** What the agent has saved about each deployment, such as its last rollback. Keyed by deployment ID. */
@@ -53,6 +56,15 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const inService = plan.slots.filter(({ owner }) => owner.deploymentId === id);
     return isKnown ? withHealth(withServing(amended, change), inService, serving) : amended;
   });
+}
+
+/** Adds a note to a deployment's status if a previous job has failed to run again. An error repeats the note. */
+export function withFailedReruns(view: DeploymentView, record: DeploymentRecord | undefined): DeploymentView {
+  const failures = Object.entries(record?.failedReruns ?? {});
+  if (failures.length === 0) return view;
+  const texts = failures.map(([job, { error }]) => `${job}: the previous job could not restore its files: ${error}`);
+  const note = bounded(texts.join("; "), NOTE_MAX_CHARS);
+  return defined({ ...view, note, error: view.error && bounded(`${view.error}; ${note}`) });
 }
 
 /**

@@ -25,7 +25,8 @@ import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "../pla
 
 /** A deployment status without the device ID and timestamps. */
 export interface DeploymentView
-  extends Pick<DeploymentStatus, "download" | "failedContainer" | "healthy" | "limitedBy" | "missed" | "serving"> {
+  extends
+    Pick<DeploymentStatus, "download" | "failedContainer" | "healthy" | "limitedBy" | "missed" | "note" | "serving"> {
   readonly deploymentId: string;
   readonly name?: string;
   readonly generation?: number;

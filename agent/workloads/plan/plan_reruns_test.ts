@@ -1,0 +1,245 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import {
+  app,
+  desire,
+  idOf,
+  publish,
+  reboot,
+  runs,
+  until,
+  view,
+  volume,
+} from "../../../testing/agent/workload_stories.ts";
+import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
+import { keptWorkloads } from "../kept_workloads.ts";
+
+const completed = (name: string) => ({ dependsOn: [{ name, condition: "completed" as const }] });
+
+function job(name: string, tag: string, more: Partial<WorkloadContainer> = {}): WorkloadContainer {
+  return app(name, tag, undefined, { restartPolicy: "no", sharedNetwork: true, ...volume(false), ...more });
+}
+
+/** The job writes the files that the server serves. */
+function stack(tag: string, ofJob: Partial<WorkloadContainer> = {}): WorkloadContainer[] {
+  return [job("build", tag, ofJob), app("web", tag, 80, { sharedNetwork: true, ...completed("build") })];
+}
+
+async function assertRuns(world: WorkloadWorld, expected: string[], afterMs = 10_000): Promise<void> {
+  await world.clock.advance(afterMs);
+  assertEquals(runs(world), expected);
+}
+
+/** Waits until only a container of this name and tag runs, and lets it exit. */
+async function finish(world: WorkloadWorld, run: string, exitCode = 0): Promise<void> {
+  await world.until(run, () => runs(world).join() === run, 10_000);
+  for (const { id, phase } of world.engine.all) if (phase === "running") world.engine.exit(id, exitCode);
+}
+
+/** Releases version 2, whose job succeeds and whose server fails. */
+async function failRelease(world: WorkloadWorld, ...release: [WorkloadContainer[]?, { rollBack?: boolean }?]) {
+  desire(world, release[0] ?? stack("2"), release[1]);
+  await finish(world, "build 2");
+  await finish(world, "web 2", 1);
+}
+
+function test(title: string, story: (world: WorkloadWorld) => Promise<void>, old = stack("1")): void {
+  Deno.test(title, () =>
+    WorkloadWorld.use(async (world) => {
+      publish(world);
+      world.begin();
+      desire(world, old);
+      for (const { name } of old.slice(0, -1)) await finish(world, `${name} 1`);
+      await until(world, "ready");
+      await story(world);
+      assertEquals(keptWorkloads(world.kept, ""), world.kept);
+    }));
+}
+
+const names = ({ engine }: WorkloadWorld) => engine.all.map(({ name }) => name).sort();
+
+test("a rollback runs the old job once more, at its address, and then starts its dependant", async (world) => {
+  const original = world.engine.named("web-1.build");
+  await failRelease(world);
+  await assertRuns(world, ["build 1"]);
+  const addressOf = (name: string) => world.engine.specOf(idOf(world, name)).network?.address ?? name;
+  assertEquals(addressOf("build_next"), addressOf("build"));
+  await finish(world, "build 1");
+  await assertRuns(world, ["web 1"], 6_000);
+  await assertRuns(world, ["web 1"], 600_000);
+  assertEquals([names(world), world.engine.named("web-1.build")], [["web-1.build", "web-1.web"], original]);
+  assertEquals([view(world)?.serving, view(world)?.healthy, view(world)?.note], ["restored", true, undefined]);
+  assertEquals(world.kept.deployments?.[0]?.reruns, undefined);
+});
+
+test("a new job that fails makes the old job run again too", async (world) => {
+  desire(world, stack("2"));
+  await finish(world, "build 2", 1);
+  await finish(world, "build 1");
+  await assertRuns(world, ["web 1"]);
+});
+
+test("an undo during the new job makes the old job run again", async (world) => {
+  desire(world, stack("2"));
+  await assertRuns(world, ["build 2"]);
+  desire(world, stack("1"));
+  await finish(world, "build 1");
+  await until(world, "ready");
+});
+
+test("an undo of a failed job is ready only once the old job has run, and its dependant stays up", async (world) => {
+  desire(world, [job("build", "2"), ...stack("1").slice(1)]);
+  await assertRuns(world, ["build 2", "web 1"], 2_000);
+  world.engine.exit(idOf(world, "build_next"), 1);
+  await until(world, "failed");
+  desire(world, stack("1"));
+  await assertRuns(world, ["build 1", "web 1"], 30_000);
+  assertEquals(view(world)?.phase, "progressing");
+  world.engine.exit(idOf(world, "build_next"), 0);
+  await until(world, "ready");
+});
+
+test("a rerun that fails is a note, which blocks neither the dependant nor an undo", async (world) => {
+  await failRelease(world);
+  await finish(world, "build 1", 3);
+  await assertRuns(world, ["web 1"]);
+  const note = "build: the previous job could not restore its files: it exited with code 3";
+  assertStringIncludes(view(world)?.error ?? "", `right after starting; ${note}`);
+  desire(world, stack("1"));
+  await until(world, "ready");
+  assertEquals([view(world)?.note, view(world)?.error], [note, undefined]);
+
+  reboot(world);
+  world.begin();
+  await assertRuns(world, ["web 1"]);
+  desire(world, stack("3"));
+  await finish(world, "build 3");
+  await until(world, "ready");
+  assertEquals(view(world)?.note, undefined);
+});
+
+test("a rerun whose container cannot start does not keep the dependant down", async (world) => {
+  await failRelease(world);
+  world.engine.broken.set("web-1.build_next", "no such file");
+  await assertRuns(world, ["web 1"]);
+  assertStringIncludes(view(world)?.note ?? "", "no such file");
+  assertEquals(names(world), ["web-1.build", "web-1.web"]);
+});
+
+for (const [tookS, limitS] of [[1, 120], [60, 120], [200, 400]] as const) {
+  test(`the rerun of a job that took ${tookS} s is stopped after ${limitS} s`, async (world) => {
+    const { exitedAtS = 0 } = world.engine.named("web-1.build") ?? {};
+    world.engine.alter(idOf(world, "build"), { startedAtS: exitedAtS - tookS });
+    await failRelease(world);
+    await assertRuns(world, ["build 1"], limitS * 1_000);
+    await assertRuns(world, ["web 1"]);
+    assertStringIncludes(view(world)?.note ?? "", `it was stopped after ${limitS} s`);
+  });
+}
+
+test("the agent stops without waiting for a rerun, and its successor keeps the rerun's limit", async (world) => {
+  await failRelease(world);
+  await assertRuns(world, ["build 1"], 70_000);
+  const copy = idOf(world, "build_next");
+  await world.end();
+  world.begin();
+  await assertRuns(world, ["build 1"], 50_000);
+  assertEquals(idOf(world, "build_next"), copy);
+  await assertRuns(world, ["web 1"], 20_000);
+});
+
+test("an agent that stops during a change starts the old server at once, and its successor reruns", async (world) => {
+  desire(world, stack("2"), { rollBack: true });
+  await assertRuns(world, ["build 2"]);
+  await world.end();
+  assertEquals(runs(world), ["web 1"]);
+  desire(world, stack("1"));
+  world.begin();
+  await assertRuns(world, ["build 1", "web 1"]);
+});
+
+test("a change that is undone while the power is off makes the old job run again", async (world) => {
+  desire(world, stack("2"));
+  await assertRuns(world, ["build 2"]);
+  world.engine.before = () => new Promise(() => {});
+  await world.clock.advance(10_000);
+  reboot(world);
+  world.engine.before = () => {};
+  desire(world, stack("1"));
+  world.begin();
+  await finish(world, "build 1");
+  await until(world, "ready");
+});
+
+for (let calls = 0; calls < 12; calls++) {
+  test(`a power cut after step ${calls + 1} of a rollback loses no rerun, even without NATS`, async (world) => {
+    const { engine } = world;
+    await failRelease(world);
+    let made = 0;
+    let hasRerun = false;
+    const play = async () => {
+      for (let second = 0; second < 30; second++) {
+        await world.clock.advance(1_000);
+        if (!runs(world).includes("build 1")) continue;
+        assertEquals(runs(world), ["build 1"]);
+        if (made > calls && world.bootId === "first-boot") continue;
+        engine.exit(idOf(world, "build_next"), 0);
+        hasRerun = true;
+      }
+    };
+    engine.after = () => made++ < calls ? undefined : new Promise(() => {});
+    await play();
+    reboot(world);
+    engine.after = () => {};
+    world.begin();
+    await play();
+    assertEquals([hasRerun, runs(world), names(world)], [true, ["web 1"], ["web-1.build", "web-1.web"]]);
+  });
+}
+
+const chain = (tag: string) => [job("migrate", tag), ...stack(tag, completed("migrate"))];
+
+test("several old jobs run again in their start order", async (world) => {
+  desire(world, chain("2"));
+  for (const run of ["migrate 2", "build 2"]) await finish(world, run);
+  await finish(world, "web 2", 1);
+  await finish(world, "migrate 1", 1);
+  await finish(world, "build 1");
+  await assertRuns(world, ["web 1"]);
+}, chain("1"));
+
+test("an old job whose new version has not run does not run again", async (world) => {
+  desire(world, chain("2"));
+  await finish(world, "migrate 2", 1);
+  await finish(world, "migrate 1");
+  await assertRuns(world, ["web 1"]);
+}, chain("1"));
+
+test("a fix waits for a rerun that is under way, and then arrives", async (world) => {
+  await failRelease(world);
+  await assertRuns(world, ["build 1"]);
+  desire(world, stack("3"));
+  await assertRuns(world, ["build 1"]);
+  await finish(world, "build 1");
+  await finish(world, "build 3");
+  await until(world, "ready");
+  await assertRuns(world, ["web 3"], 60_000);
+});
+
+test("no job runs again if the manifest says rollBack: false", async (world) => {
+  await failRelease(world, stack("2"), { rollBack: false });
+  await assertRuns(world, ["web 1"]);
+});
+
+test("a job without a writable mount does not run again", async (world) => {
+  await failRelease(world, stack("2", volume(true)));
+  await assertRuns(world, ["web 1"]);
+}, stack("1", volume(true)));
+
+test("removing the deployment removes a rerun too", async (world) => {
+  await failRelease(world);
+  await assertRuns(world, ["build 1"]);
+  world.desire([]);
+  await world.clock.advance(10_000);
+  assertEquals(names(world), []);
+});
