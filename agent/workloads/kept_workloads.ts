@@ -228,6 +228,11 @@ const deploymentRecord = object({
      */
     stopped: list(slotText, STOPPED_MAX),
   })),
+  /**
+   * Set during the period after a change in which the agent lists the containers often, so that a soak learns of each
+   * exit in time. It is the end of that period, and is saved like `watch.endsMs`.
+   */
+  closeLookEndsMs: optional(integer(0)),
   /** Set during the period after a change in which the agent rolls `current` back if it crashes repeatedly. */
   watch: optional(object({
     /**
@@ -299,12 +304,13 @@ export function restoredRecords(records: readonly DeploymentRecord[], nowMs: num
 }
 
 function withDeadlines(record: DeploymentRecord, convert: (endsMs: number) => number): DeploymentRecord {
-  const { reruns, watch } = record;
+  const { closeLookEndsMs, reruns, watch } = record;
   const converted = Object.entries(reruns ?? {}).map(([name, { endsMs }]) =>
     [name, endsMs === undefined ? {} : { endsMs: convert(endsMs) }] as const
   );
   return {
     ...record,
+    ...closeLookEndsMs !== undefined && { closeLookEndsMs: convert(closeLookEndsMs) },
     ...watch && { watch: { ...watch, endsMs: convert(watch.endsMs) } },
     ...reruns && { reruns: Object.fromEntries(converted) },
   };

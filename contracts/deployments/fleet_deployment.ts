@@ -425,6 +425,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
     }),
     DEPLOYMENT_CONTAINERS_MAX,
   ),
+  excusedExitAt: optional(instant),
   bootId: optional(shortText),
   since: instant,
   updatedAt: instant,
@@ -511,6 +512,11 @@ export type DeploymentStatus = {
     /** When the container last started, by the device's clock. Absent unless it is running. */
     readonly startedAt?: string;
   }[];
+  /**
+   * When a container last exited while its server was being replaced or started, or started again after such an exit, by
+   * the device's clock. That is no failure, but each new value starts the device's soak over. Absent from older agents.
+   */
+  readonly excusedExitAt?: string;
   /**
    * The boot in which the agent wrote the status, so that a task can recognize statuses from before its reboot. Absent
    * from older agents.

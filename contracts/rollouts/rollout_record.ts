@@ -157,6 +157,7 @@ const canary = object({
     order: optional(shortText),
     pausedAt: optional(instant),
     reboots: optional(integer(1)),
+    excusedExit: optional(integer(0)),
   })),
 });
 /** A device that gets a change first. */
@@ -182,6 +183,8 @@ export type Canary = {
     readonly pausedAt?: string;
     /** How often a reboot has made the canary's trial period start over. */
     readonly reboots?: number;
+    /** Identifies the last excused exit of a container that the soak has seen. Another one makes it start over. */
+    readonly excusedExit?: number;
   };
 };
 

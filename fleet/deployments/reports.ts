@@ -36,6 +36,8 @@ export interface Report
   readonly isStarting?: true;
   /** When the deployment entered the reported `phase`, by the device's clock. */
   readonly spell?: number;
+  /** When a container last had an exit that is no failure, by the device's clock. */
+  readonly excusedExitMs?: number;
   /**
    * How long the deployment had been failing when the device wrote this report. The report can be much newer than the
    * failure, because the device reports again whenever a container restarts.
@@ -49,7 +51,8 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
   const { download, error, generation, missed, phase, reason, revision: specRevision, since, values, version } = status;
   const spell = Math.max(0, Date.parse(since));
   const failedForMs = phase === "failed" ? Math.max(0, Date.parse(status.updatedAt) - spell) : undefined;
-  const times = { spell, failedForMs, receivedAtMs };
+  const excusedExitMs = status.excusedExitAt === undefined ? undefined : Math.max(0, Date.parse(status.excusedExitAt));
+  const times = { spell, excusedExitMs, failedForMs, receivedAtMs };
   const own = { ...serviceOf(status), isStarting: isStarting(status) || undefined, download, missed, ...times };
   return defined({
     generation,

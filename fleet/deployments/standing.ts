@@ -260,6 +260,7 @@ function processOf({ device: { status }, entry, info, report }: WorkloadView): P
     // `spell` is the time at which the report's phase began. It changes when a container restarts, because the agent
     // reports the restart as a failure, which ends the `ready` phase.
     id: report.spell ?? 0,
+    excusedExit: report.excusedExitMs,
     // Track reboots separately. A reboot restarts the containers, but does not always change the device's report.
     boot: info?.boot,
     sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0),

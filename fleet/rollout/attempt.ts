@@ -119,20 +119,27 @@ function pauseSoak(soak: Soak, atMs: number): Soak {
  * if the process has restarted.
  *
  * A reboot makes the soak start over instead. So does a restart after a reboot, because containers take a while to come
- * back.
+ * back. An excused exit also makes it start over, but forgives no reboot or restart.
  *
  * A restart goes unnoticed if it happens before the operator first sees the process. The restarted process must still
  * last a full soak.
  */
 function continueSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | undefined {
-  const { boot, id, order, sinceMs } = process;
-  const fresh = defined({ process: id, since: new Date(sinceMs).toISOString(), boot, order });
+  const { boot, excusedExit, id, order, sinceMs } = process;
+  const fresh = defined({ process: id, since: new Date(sinceMs).toISOString(), boot, order, excusedExit });
   if (soak === undefined || (soak.order ?? order) !== order) return fresh;
   const { reboots = 0 } = soak;
   if (soak.boot !== undefined && boot !== undefined && boot !== soak.boot) return { ...fresh, reboots: reboots + 1 };
   if (id !== soak.process) return reboots > 0 ? { ...fresh, reboots } : undefined;
+  // A new agent process reports no excused exit until it has seen one.
+  const hasExited = excusedExit !== undefined && excusedExit !== soak.excusedExit;
+  return resumeSoak(hasExited ? { ...soak, since: fresh.since, excusedExit } : soak, nowMs);
+}
+
+/** Lets a soak go on, without counting the time for which it was paused. */
+function resumeSoak(soak: Soak, nowMs: number): Soak {
   const { pausedAt, ...running } = soak;
   if (pausedAt === undefined) return soak;
-  const soakedMs = Date.parse(pausedAt) - Date.parse(soak.since);
+  const soakedMs = Math.max(0, Date.parse(pausedAt) - Date.parse(soak.since));
   return { ...running, since: new Date(nowMs - soakedMs).toISOString() };
 }

@@ -125,3 +125,40 @@ Deno.test("reboots that a task has ordered start the soak over, and do not add u
   assertEquals(new Set(resultsOf(...ordered)), new Set(["underWay"]));
   assertEquals(resultsOf(...ordered, boot(5, "c")).at(-1), "rebooted");
 });
+
+/** A device that has reported an excused exit `afterMs` after the start, and has been up for `upMs` since. */
+function excused(afterMs: number, upMs = 0, process: Partial<Process> = {}): Partial<Target> {
+  return heard(afterMs + upMs, { excusedExit: afterMs, sinceMs: START_MS + afterMs, ...process });
+}
+
+Deno.test("each excused exit starts the soak over, and is no failure", () => {
+  const [first, second] = [MINUTE_MS, SOAK_MS];
+  assertEquals(
+    resultsOf(heard(0), excused(first), excused(second), excused(second, SOAK_MS - 1), excused(second, SOAK_MS)),
+    ["underWay", "underWay", "underWay", "underWay", "passed"],
+  );
+});
+
+Deno.test("a later report prolongs no soak, whether it repeats an excused exit or has forgotten it", () => {
+  const later = { sinceMs: START_MS + SOAK_MS };
+  for (const report of [excused(0, SOAK_MS, later), heard(SOAK_MS, later)]) {
+    assertEquals(resultsOf(excused(0), report), ["underWay", "passed"]);
+  }
+});
+
+Deno.test("an excused exit forgives neither a restart nor a reboot", () => {
+  assertEquals(resultsOf(heard(0), heard(1, { id: 2 }), excused(2, SOAK_MS, { id: 2 })).at(-1), "restarted");
+  const boot = (number: number) => ({ id: number, boot: number });
+  assertEquals(
+    resultsOf(heard(0), heard(1, boot(2)), excused(2, 0, boot(2)), heard(3, boot(3)), excused(4, 0, boot(3))),
+    ["underWay", "underWay", "underWay", "rebooted", "rebooted"],
+  );
+});
+
+Deno.test("a soak that an excused exit starts over counts no time offline", () => {
+  const offline = { ...excused(MINUTE_MS), isOnline: false };
+  assertEquals(
+    resultsOf(heard(0), offline, excused(MINUTE_MS, 2 * SOAK_MS), excused(MINUTE_MS, 3 * SOAK_MS)),
+    ["underWay", "paused", "underWay", "passed"],
+  );
+});

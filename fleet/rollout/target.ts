@@ -122,6 +122,11 @@ export interface Process {
    * count as a failure, but the soak (trial period) starts over.
    */
   readonly order?: string | undefined;
+  /**
+   * Identifies the last time that a container exited because its server was away. That is no failure, but the soak
+   * starts over, because the container might also exit with a server that serves.
+   */
+  readonly excusedExit?: number | undefined;
 }
 
 /**

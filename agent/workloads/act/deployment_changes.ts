@@ -22,10 +22,10 @@ import type { AnnounceStop } from "./planned_stops.ts";
 import { SlotAttempts, type SlotAttemptsOptions } from "./slot_attempts.ts";
 
 /**
- * The interval between checks of a workload that may still be rolled back, in ms. It is short because several crashes
- * of a container between two checks count as only one.
+ * The interval between checks of a workload that has just changed, in ms. It is short because the soak must learn of an
+ * exit before it ends, and because several crashes between two checks count as only one toward a rollback.
  */
-const WATCH_LOOK_MS = 10_000;
+const CLOSE_LOOK_MS = 5_000;
 
 interface DeploymentChangesOptions {
   readonly clock: Clock;
@@ -93,8 +93,11 @@ export class DeploymentChanges {
 
   /** When to next check a recent update for crashes, or retry a failed update. Infinity if neither is pending. */
   nextDueMs(nowMs: number): number {
-    const isWatching = [...this.#records.values()].some(({ watch }) => watch !== undefined);
-    return Math.min(this.attempts.nextDueMs(nowMs), isWatching ? nowMs + WATCH_LOOK_MS : Infinity);
+    // The record of an older agent has only the watch.
+    const isNewlyChanged = this.#records.values().some(({ closeLookEndsMs = 0, watch }) =>
+      watch || nowMs < closeLookEndsMs
+    );
+    return Math.min(this.attempts.nextDueMs(nowMs), isNewlyChanged ? nowMs + CLOSE_LOOK_MS : Infinity);
   }
 
   /**

@@ -372,9 +372,13 @@ worldTest("a container that exits whenever the agent starts it is retried with b
   world.desire([entryOf(1, [APP])]);
   world.begin();
   await world.clock.advance(3_600_000);
-  const starts = world.changes().filter((call) => call === "start web-1.app").length;
-  assertLess(starts, 10 + 3_600_000 / (WORKLOAD_RETRY_MAX_MS * 0.9));
-  assertGreater(starts, 8);
+  const starts = () => world.changes().filter((call) => call === "start web-1.app").length;
+  const inFirstHour = starts();
+  assertGreater(inFirstHour, 59);
+  assertLess(inFirstHour, 70);
+  await world.clock.advance(3_600_000);
+  assertLess(starts() - inFirstHour, 2 + 3_600_000 / (WORKLOAD_RETRY_MAX_MS * 0.9));
+  assertGreater(starts() - inFirstHour, 8);
 });
 
 worldTest("an unusable deployment is reported and left alone", async (world) => {

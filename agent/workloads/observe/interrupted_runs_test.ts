@@ -49,7 +49,8 @@ storyTest("a server starts after each shutdown, and a job that has just finished
 }, SERVER_AND_JOB);
 
 storyTest("a job that finished unseen before the agent stopped does not run again", async (world) => {
-  await world.clock.advance(66_000);
+  // The agent looks only once a minute when the workload is ten minutes old.
+  await world.clock.advance(606_000);
   exitNow(world, "job");
   await world.clock.advance(10_000);
   assertEquals(view(world)?.containers[1]?.state, "running");

@@ -5,13 +5,16 @@ import {
   deploy,
   desire,
   idOf,
+  imageOf,
+  publish,
   reboot,
   runs,
   storyTest,
   until,
   view,
+  volume,
 } from "../../../testing/agent/workload_stories.ts";
-import type { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
+import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
 import { LABELS } from "../container_labels.ts";
 
 /** Both api and worker use db, but only api says so. */
@@ -241,3 +244,75 @@ test("an application that exits at once after its migration is rolled back withi
   await exitFor(world, 3, "api");
   assertEquals([view(world)?.serving, runs(world)], ["restored", ["api 1", "db 1", "worker 1"]]);
 });
+
+test("each excused exit is reported within five seconds, in a status that stays ready", async (world) => {
+  await deploy(world, stack("2"));
+  const reported = [view(world)?.excusedExitAt];
+  for (let exits = 0; exits < 2; exits++) {
+    await exitFor(world, 1, "api");
+    await world.clock.advance(5_000);
+    reported.push(view(world)?.excusedExitAt);
+    await world.clock.advance(15_000);
+    assertEquals([view(world)?.phase, view(world)?.excusedExitAt], ["ready", reported.at(-1)]);
+  }
+  assertEquals([reported[0], new Set(reported).size], [undefined, 3]);
+});
+
+test("the start after a pause for excused exits is reported like such an exit", async (world) => {
+  await deploy(world, stack("2"));
+  while (runs(world).includes("api 1")) await exitFor(world, 1, "api");
+  const atStop = view(world)?.excusedExitAt;
+  await world.until("the start", () => runs(world).includes("api 1"));
+  assertLess(Date.parse(atStop ?? ""), Date.parse(view(world)?.excusedExitAt ?? ""));
+});
+
+test("an excused exit between two agent processes is reported", async (world) => {
+  await deploy(world, stack("2"));
+  await world.end();
+  await exitFor(world, 1, "api");
+  world.begin();
+  await world.clock.advance(1_000);
+  assert(view(world)?.excusedExitAt !== undefined);
+});
+
+test("a job that succeeds while its server starts has had no exit", async (world) => {
+  await deploy(world, [...stack("2"), app("seed", "1", undefined, { restartPolicy: "on-failure" })]);
+  world.engine.exit(idOf(world, "seed"), 0);
+  await world.clock.advance(10_000);
+  assertEquals([view(world)?.containers[3]?.state, view(world)?.excusedExitAt], ["completed", undefined]);
+});
+
+const CHANGES: Record<string, (world: WorkloadWorld) => Promise<void>> = {
+  "a change": (world) => deploy(world, stack("1", "2")),
+  "a change without rollBack": (world) => deploy(world, stack("1", "2", "1", volume(false))),
+  "a change without rollBack and a boot": async (world) => {
+    await deploy(world, stack("1", "2", "1", volume(false)));
+    boot(world);
+  },
+  "a first workload whose download took long": async (world) => {
+    world.desire([]);
+    await world.clock.advance(1_000);
+    world.engine.registry.set(imageOf("8"), world.clock.sleep(3_600_000));
+    desire(world, stack("1", "8"));
+    await until(world, "ready", 3_700_000);
+  },
+};
+
+for (const [change, happen] of Object.entries(CHANGES)) {
+  Deno.test(`for ten minutes after ${change}, an exit is reported within five seconds`, () =>
+    WorkloadWorld.use(async (world) => {
+      publish(world);
+      world.begin();
+      await deploy(world, stack());
+      await world.clock.advance(3_600_000);
+      await happen(world);
+      await world.clock.advance(585_000);
+      await exitFor(world, 1, "api");
+      await until(world, "ContainerRestarts", 5_000);
+
+      await world.clock.advance(300_000);
+      const before = world.engine.calls.length;
+      await world.clock.advance(600_000);
+      assertEquals(world.engine.calls.slice(before).filter((call) => call === "list").length, 10);
+    }));
+}

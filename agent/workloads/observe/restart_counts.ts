@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { instantAt } from "../../../contracts/core/formats.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import { type EngineContainer, STOPPED_EXIT_CODES } from "../../podman/port.ts";
@@ -62,6 +63,8 @@ interface Watched {
   stoppedRunS?: number;
   /** Whether the agent has just stopped the container for a loop of excused exits. That stop is excused too. */
   isStopExcused?: boolean;
+  /** Whether the container is down because of an excused exit or stop. */
+  isDownExcused?: boolean;
   total: number;
   /** Restarts since the container was last stable, without the excused ones. */
   recent: number;
@@ -99,6 +102,8 @@ export class RestartCounts {
   /** The totals that the previous agent process saved, keyed by container ID, until they are merged into `#watched`. */
   readonly #earlier = new Map<string, KeptRestarts>();
   readonly #downtimes: Pick<PlannedDowntimes, "excuses">;
+  /** When a container was last seen to have an excused exit, or to start after one. By deployment ID, as an instant. */
+  readonly #excusedAt = new Map<string, string>();
   /** When the previous poll was, on the monotonic clock. */
   #observedMs = 0;
 
@@ -134,14 +139,26 @@ export class RestartCounts {
       const wasStoppedByAgent = container.phase === "exited" && container.startedAtS === known?.stoppedRunS;
       const isExcused = known?.isStopExcused || this.#downtimes.excuses(owner, this.#observedMs);
       const observation = { container, isExcused, isDown: wasStoppedByAgent || shouldStart(container, wanted) };
-      if (known !== undefined) this.#count(known, observation);
+      const hasExcusedExit = known === undefined
+        ? this.#hasUnseenExcusedExit(observation)
+        : this.#count(known, observation);
+      if (hasExcusedExit) this.#excusedAt.set(owner.deploymentId, instantAt(this.#clock.nowMs()));
       watched.set(container.id, known ?? this.#beginWatching(observation));
     }
+    const deploymentIds = new Set(slots.map(({ owner }) => owner.deploymentId));
+    for (const id of this.#excusedAt.keys()) if (!deploymentIds.has(id)) this.#excusedAt.delete(id);
     this.#watched = watched;
     this.#observedMs = this.#clock.monotonicMs();
     for (const id of this.#earlier.keys()) {
       if (watched.has(id) || listed.every((container) => container.id !== id)) this.#earlier.delete(id);
     }
+  }
+
+  /** Whether a container that this process lists for the first time may have had an excused exit that nobody reported. */
+  #hasUnseenExcusedExit({ container, isExcused }: Observation): boolean {
+    const earlier = this.#earlier.get(container.id);
+    const restarts = earlier ? startsBetween(earlier, container).byPodman : container.restarts ?? 0;
+    return isExcused && restarts > 0;
   }
 
   #beginWatching(observation: Observation): Watched {
@@ -160,7 +177,8 @@ export class RestartCounts {
     };
   }
 
-  #count(watched: Watched, observation: Observation): void {
+  /** @returns whether the container has had an excused exit since the last poll, or has started after one */
+  #count(watched: Watched, observation: Observation): boolean {
     const nowMs = this.#clock.monotonicMs();
     const starts = startsBetween(watched.observation.container, observation.container);
     // Count exits instead of starts, so that the first start after a boot is not a restart. Normally there are as many
@@ -172,6 +190,10 @@ export class RestartCounts {
     const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
     const { exitCode, startedAtS } = observation.container;
     if (observation.isDown && crashes > 0 && !STOPPED_EXIT_CODES.includes(exitCode)) watched.failedRunS = startedAtS;
+    const hasExcusedExit = restarts > 0 && observation.isExcused;
+    // The pause of a backoff proves nothing about the container, so its next start counts like the exit.
+    const isBack = watched.isDownExcused === true && starts.all > 0;
+    watched.isDownExcused = observation.isDown && (restarts > 0 ? hasExcusedExit : watched.isDownExcused === true);
     watched.observation = observation;
     watched.total += restarts;
     watched.recent += crashes;
@@ -187,9 +209,11 @@ export class RestartCounts {
     if (restarts > 0 || isUnstable && starts.all > 0) watched.restartedMs = nowMs;
     if (restarts > 0) watched.unstableSinceMs ??= nowMs;
     const isWell = !observation.isDown && observation.container.health !== "unhealthy";
-    if (!isWell || nowMs - watched.restartedMs < RESTART_STABLE_MS) return;
-    watched.recent = watched.backoffs = 0;
-    watched.unstableSinceMs = undefined;
+    if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) {
+      watched.recent = watched.backoffs = 0;
+      watched.unstableSinceMs = undefined;
+    }
+    return hasExcusedExit || isBack;
   }
 
   /**
@@ -261,6 +285,11 @@ export class RestartCounts {
   /** Whether the container's exits between the last two polls, if any, were no crashes. */
   isExcused(slot: SlotPlan): boolean {
     return this.#watchedOf(slot)?.observation.isExcused ?? false;
+  }
+
+  /** When this process last saw an excused exit in a deployment, or the start that followed one. */
+  excusedExitAtOf(deploymentId: string): string | undefined {
+    return this.#excusedAt.get(deploymentId);
   }
 
   /** Whether the container has had an excused exit so recently that it may still be exiting at every start. */

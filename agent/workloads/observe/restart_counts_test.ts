@@ -68,9 +68,8 @@ for (const restartPolicy of ["always", "on-failure"] as const) {
         world.engine.restart(id, 3);
         crashes += 3;
       });
-      const early = stops.filter((second) => second < 3_650);
-      assertEquals(gapsOf(early), [10, 20, 40, ...Array(early.length - 4).fill(60)]);
-      assertEquals(gapsOf(stops).slice(early.length), [300, 300, 300]);
+      const inFirstHour = stops.filter((second) => second < 3_600).length;
+      assertEquals(gapsOf(stops), [10, 20, 40, ...Array(inFirstHour - 3).fill(60), 300, 300, 300]);
       assertEquals(world.life.view("web-1")?.containers[0]?.restarts, crashes + stops.length);
       assertEquals(world.life.shown.slice(world.life.shown.indexOf("web-1 ready") + 1), [
         "web-1 failed ContainerRestarts",

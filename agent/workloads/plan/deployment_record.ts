@@ -20,8 +20,8 @@ import { type DeploymentRecord, STOPPED_MAX, type Workload } from "../kept_workl
 import { withMemoryNote } from "../out_of_memory.ts";
 
 /**
- * For this long after a change, repeated crashes cause a rollback, in ms. It is measured in the agent's running time,
- * because the wall clock can be wrong after a boot.
+ * For this long after a change, the agent looks closely at the containers, and repeated crashes cause a rollback, in
+ * ms. It is measured in the agent's running time, because the wall clock can be wrong after a boot.
  */
 export const WATCH_MS = 10 * 60_000;
 /** The number of crashes of one container within {@link WATCH_MS} that causes a rollback. */
@@ -206,7 +206,7 @@ export function recordFailedRollback(record: DeploymentRecord, desired: string |
 export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: number): DeploymentRecord {
   const { current, deploymentId, failedReruns, name, takenBack } = record;
   const reruns = rerunsAfter(record, next);
-  const done = defined({ deploymentId, name, current: next, switching: { stopped: [] }, reruns, failedReruns });
+  const done = { deploymentId, name, current: next, switching: { stopped: [] }, ...defined({ reruns, failedReruns }) };
   if (takenBack !== undefined) return { ...done, takenBack };
   const hasCrashed = Object.values(record.watch?.containers ?? {}).some(({ restarts }) => restarts > 0);
   // Choose the workload to roll back to if `next` crashes. Normally that is `current`, which `next` replaces. If
@@ -215,6 +215,26 @@ export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: nu
   const previous = current?.wasHealthy && !hasCrashed ? current : record.watch && record.previous;
   if (previous === undefined || sameContainers(previous, next)) return done;
   return { ...done, previous, ...next.rollBack && { watch: { endsMs: nowMs + WATCH_MS, containers: {} } } };
+}
+
+/**
+ * Begins or ends the period in which the agent lists a deployment's containers often. It begins when a listing first
+ * shows containers of the workload in service, which is after a change or after a first workload's download.
+ *
+ * @param before The record before that listing
+ */
+export function withCloseLook(
+  record: DeploymentRecord,
+  before: DeploymentRecord | undefined,
+  nowMs: number,
+): DeploymentRecord {
+  const { closeLookEndsMs = Infinity, ...expired } = record;
+  if (hasBeenListed(record) && !hasBeenListed(before)) return { ...record, closeLookEndsMs: nowMs + WATCH_MS };
+  return nowMs < closeLookEndsMs ? record : expired;
+}
+
+function hasBeenListed(record: DeploymentRecord | undefined): boolean {
+  return Object.keys(record?.current?.imageIds ?? {}).length > 0;
 }
 
 /** The reruns that a committed change leaves to do. An earlier change has caused them, for jobs that `next` keeps. */

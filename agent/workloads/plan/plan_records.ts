@@ -5,7 +5,7 @@
  * @module
  */
 import type { DeploymentRecord } from "../kept_workloads.ts";
-import { afterListing, recordFailedRollback, type SeenInService } from "./deployment_record.ts";
+import { afterListing, recordFailedRollback, type SeenInService, withCloseLook } from "./deployment_record.ts";
 import type { ChangePlan } from "./plan_change.ts";
 import type { PassPlan } from "./plan_pass.ts";
 import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
@@ -68,7 +68,7 @@ export function planRecords(
     const kept = change?.isGoingBack && hasFailed(change) ? recordFailedRollback(record, revision) : record;
     const own = slots.filter(({ owner }) => owner.deploymentId === id);
     const next = afterListing(kept, revision, seenIn(own, restarts), nowMs);
-    records.set(id, next);
+    records.set(id, withCloseLook(next, before.get(id), nowMs));
     if (next.takenBack === record.takenBack) continue;
     // A rollback has just been decided or given up. That changes which workload should run, so the containers must be
     // planned again.

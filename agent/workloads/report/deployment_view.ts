@@ -36,6 +36,7 @@ export interface DeploymentView
   readonly phase: DeploymentPhase;
   readonly reason?: DeploymentReason;
   readonly error?: string;
+  readonly excusedExitAt?: string;
   readonly containers: readonly (DeploymentStatus["containers"][number] & { readonly reason?: DeploymentReason })[];
 }
 

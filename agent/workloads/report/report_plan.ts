@@ -21,7 +21,7 @@ import type { StatusPublisher } from "./status_publisher.ts";
 
 interface ReportParts {
   readonly survey: Pick<ContainerSurvey, "digestOf">;
-  readonly restarts: Pick<RestartCounts, "isRecovering" | "recentOf" | "totalOf">;
+  readonly restarts: Pick<RestartCounts, "excusedExitAtOf" | "isRecovering" | "recentOf" | "totalOf">;
   readonly upkeepAttempts: Pick<SlotAttempts, "failureOf" | "tried">;
   readonly changes: Pick<DeploymentChanges, "attempts" | "isTooLate" | "records" | "trials">;
   readonly images: Pick<FetchedImages, "limitOn">;
@@ -34,7 +34,7 @@ interface ReportParts {
 
 /** Hands the status of each deployment to the publisher, which sends the changed statuses to NATS in the background. */
 export function report(plan: PassPlan, parts: ReportParts): void {
-  const { changes, comebacks, statuses } = parts;
+  const { changes, comebacks, restarts, statuses } = parts;
   // A trial tests a deployment's new containers in the background. Include the trials that have ended since `plan` was
   // made, because `plan` does not reflect their results yet.
   const trials = new Map([...plan.trials, ...changes.trials]);
@@ -43,6 +43,7 @@ export function report(plan: PassPlan, parts: ReportParts): void {
   const shown = comebacks.maskExpectedRestarts(views)
     .map((view) => trials.has(view.deploymentId) ? view : withMissedWindow(view, plan, parts))
     .map((view) => withFailedReruns(view, changes.records.get(view.deploymentId)))
+    .map((view) => defined({ ...view, excusedExitAt: restarts.excusedExitAtOf(view.deploymentId) }))
     .map((view) => withDownloads(view, plan, parts));
   statuses.show(shown, plan.desired.whole);
 }
