@@ -174,10 +174,14 @@ export function sameContainers(a: PodmanV0, b: PodmanV0): boolean {
   return a === b || contentsText(a) === contentsText(b);
 }
 
+/** Caches the text of each list of containers, which an agent compares several times in each pass. */
+const CONTENTS_TEXTS = new WeakMap<PodmanV0["containers"], string>();
+
 function contentsText({ containers }: PodmanV0): string {
-  return canonicalJson(
-    Object.fromEntries(containers.map((container) => [container.name, containerContent(container)])),
-  );
+  const text = CONTENTS_TEXTS.get(containers) ??
+    canonicalJson(Object.fromEntries(containers.map((container) => [container.name, containerContent(container)])));
+  CONTENTS_TEXTS.set(containers, text);
+  return text;
 }
 
 /**

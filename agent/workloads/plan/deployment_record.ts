@@ -12,6 +12,7 @@ import type { WorkloadContainer } from "../../../contracts/containers/podman_wor
 import { defined } from "../../../contracts/core/defined.ts";
 import { canonicalDigest } from "../../../contracts/core/digest.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
+import { memoize } from "../../../lib/memoize.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { isRehearsal, matchesSpec, type Ownership, podmanName, specDigests } from "../container_labels.ts";
 import { hasFormerSecret } from "../desired/plain_workload.ts";
@@ -34,20 +35,26 @@ export interface Owned {
 }
 
 /** Extracts the containers and rollback settings from a desired deployment. Undefined if its spec is unusable. */
-export function workloadOf(
-  { generation, revision = 1, rollBack, schema, workload }: DesiredStateEntry,
-): Workload | undefined {
-  if (workload.kind !== "containers") return undefined;
-  const containers = [...workload.containers];
-  const migration = rollBack === false && { awaitsMigration: true };
-  return { schema, generation, revision, rollBack: rollsBack(workload, rollBack), ...migration, containers };
+export function workloadOf(entry: DesiredStateEntry): Workload | undefined {
+  return cachedWorkloadOf(entry).workload;
 }
 
+/** Each pass gets the same workload for the same entry, so that the workload's digests are computed only once. */
+const cachedWorkloadOf = memoize((entry: DesiredStateEntry): { readonly workload?: Workload } => {
+  const { generation, revision = 1, rollBack, schema, workload } = entry;
+  if (workload.kind !== "containers") return {};
+  const containers = [...workload.containers];
+  const migration = rollBack === false && { awaitsMigration: true };
+  return {
+    workload: { schema, generation, revision, rollBack: rollsBack(workload, rollBack), ...migration, containers },
+  };
+});
+
 /** Hashes a workload's container specs together with its revision number. */
-export function revisionOf({ containers, revision }: Workload): string {
+export const revisionOf = memoize(({ containers, revision }: Workload): string => {
   const contents = Object.fromEntries(containers.map((container) => [container.name, containerContent(container)]));
   return canonicalDigest({ contents, revision });
-}
+});
 
 /** Whether a container was created from a workload. */
 export function belongsTo({ containers, generation }: Workload, { owner }: Pick<Owned, "owner">): boolean {
