@@ -26,6 +26,7 @@ export const OMISSIONS: readonly Omission[] = [
     paths: [
       "tests/simulation/fleet/every_episode_test.ts",
       "tests/simulation/fleet/fleet_model_test.ts",
+      "tests/simulation/fleet/stack_crashes_test.ts",
       "tests/simulation/fleet/weeks/",
       "tests/simulation/fleet/window_model_test.ts",
     ],

@@ -8,11 +8,13 @@ import { assert } from "@std/assert";
 import type { RolloutHold } from "../../../contracts/rollouts/rollout_record.ts";
 import { FIRST_WAVE_SIZE } from "../../../contracts/rollouts/wave_limits.ts";
 import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
+import { EXIT } from "../../../fleetctl/errors.ts";
 import { rebootsOften } from "./blame_referee.ts";
 import { commandFor, type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
 import type { Machine } from "./machine.ts";
 import { HARMED_MIN } from "./plain_harm.ts";
 import { PREVIEW_S, PreviewReferee } from "./preview_referee.ts";
+import { PARTS, stackSpec, tagsAfter } from "./stack.ts";
 import type { Stage } from "./stage.ts";
 import { namesOf } from "./truth.ts";
 
@@ -27,6 +29,7 @@ export class Admin {
   readonly #stage: Stage;
   /** The good contents that have finished, oldest first, and whether so many devices ran them that they became stable. */
   readonly #finished: { readonly kind: Kind; readonly content: number; readonly isSure: boolean }[] = [];
+  readonly #served: Partial<Record<Kind, number>> = {};
   #serial = 0;
   /** When everything had last finished. */
   #finishedAtMs = 0;
@@ -37,7 +40,7 @@ export class Admin {
 
   /** The first content of a resource, which nobody watches. */
   async install(kind: Kind): Promise<void> {
-    const spec = { ...specOf(kind, ++this.#serial), soakSeconds: 0 };
+    const spec = { ...await this.#specOf(kind, ++this.#serial), soakSeconds: 0 };
     await this.#stage.command("apply -f -", await this.#stage.world.edited(kind, spec));
   }
 
@@ -51,7 +54,7 @@ export class Admin {
     // A device that is no target keeps its agent, so the fix for a bad release must select every device.
     const mayNarrow = kind !== "release" || truth.flawOf(kind) === undefined;
     const manifest = await world.edited(kind, {
-      ...specOf(kind, content),
+      ...await this.#specOf(kind, content),
       soakSeconds: dice.pick([undefined, undefined, undefined, 120]),
       maxInFlight: dice.pick([undefined, undefined, undefined, 3, 8]),
       targetSelector: dice.chance(0.2) && mayNarrow ? { matchLabels: { ring: "early" } } : {},
@@ -66,16 +69,40 @@ export class Admin {
     referee.judgeApply(preview ?? { canaries: [], queued: 0, returning: 0, wave: 0 });
   }
 
+  /** A change of a stack replaces one part or all. A fix replaces all, because any of them may have the flaw. */
+  async #specOf(kind: Kind, content: number): Promise<object> {
+    const { dice, truth, variant: { stack }, world } = this.#stage;
+    if (kind !== "deployment" || stack === undefined) return specOf(kind, content);
+    const deployment = await world.store.get("FleetDeployment", RESOURCES.deployment.name);
+    const changed = truth.flawOf(kind) ? PARTS : dice.pick([...PARTS.map((part) => [part]), PARTS]);
+    const tags = tagsAfter(deployment?.spec.podmanV0.containers ?? [], changed, content);
+    world.note(`the stack has the tags ${JSON.stringify(tags)}`);
+    return stackSpec(stack, tags);
+  }
+
+  /** If the command offers a choice, the admin takes the newer version, which has served the fleet. */
   async undo(kind: Kind): Promise<void> {
+    const { truth, world } = this.#stage;
     const { isSure, stable } = this.#stableOf(kind);
+    const { code, err } = await world.fleetctl(`${commandFor(kind, "undo")} --dry-run`);
+    const [choice] = code === EXIT.usage ? err.match(/ --to \d+/) ?? [] : [];
     // Without a stable version, only a fix helps.
-    if (!isSure && (await this.#stage.world.fleetctl(`${commandFor(kind, "undo")} --dry-run`)).code !== 0) {
+    if (!isSure && code !== 0 && choice === undefined) {
       await this.#stage.command(commandFor(kind, "resume"));
       return await this.change(kind);
     }
-    await this.#steer(kind, "undo");
-    const content = this.#stage.truth.wishes[kind]?.content ?? 0;
+    await this.#steer(kind, "undo", choice);
+    const content = truth.wishes[kind]?.content ?? 0;
+    // A bad version has served too if it spared most devices, and the admin then goes on to the one before.
+    if (choice !== undefined && world.flaws.has(content)) return await this.undo(kind);
     assert(stable.includes(content), `undo went to ${kind} ${content}, and not to ${stable.join(" or ")}`);
+    const served = this.#served[kind] ?? 0;
+    assert(content >= served, `undo went to ${kind} ${content}, past ${served}, which had served the fleet`);
+  }
+
+  /** Notes that the present contents have run on all devices in use for days, so that no undo may pass them. */
+  noteServed(kinds: readonly Kind[]): void {
+    for (const kind of kinds) this.#served[kind] = this.#stage.truth.wishes[kind]?.content ?? 0;
   }
 
   /** From now on, upgrades that lost power must finish too. */
@@ -93,10 +120,10 @@ export class Admin {
   }
 
   /** Runs a command, and compares what follows with its dry run. @returns what it printed */
-  async #steer(kind: Kind, verb: "undo" | "retry" | "proceed"): Promise<string> {
+  async #steer(kind: Kind, verb: "undo" | "retry" | "proceed", options = ""): Promise<string> {
     const stage = this.#stage;
     const { chronicle, truth, world } = stage;
-    const line = commandFor(kind, verb);
+    const line = `${commandFor(kind, verb)}${options}`;
     const preview = await world.command(`${line} --dry-run`);
     // A dry run reads no secrets, so it cannot know who waits for one.
     const awaitsSecret = kind === "deployment" &&

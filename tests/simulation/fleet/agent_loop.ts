@@ -16,7 +16,7 @@ import { plainState } from "../../../agent/workloads/desired/plain_workload.ts";
 import type { WorkloadLoop } from "../../../agent/workloads/loop/workload_loop.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
-import { contentIn, type Deployment, DEPLOYMENTS, type Kind, RESOURCES, type Subject } from "./changes.ts";
+import { contentOf, type Deployment, DEPLOYMENTS, type Kind, RESOURCES, type Subject } from "./changes.ts";
 import { asOldAgentReads, asOldAgentReports } from "./old_agent.ts";
 import type { Pace } from "./pace.ts";
 import { type Container, type Hardware, Podman } from "./podman.ts";
@@ -79,8 +79,8 @@ export class AgentLoop {
   readonly #world: Mailbox;
   readonly #podman: Podman;
   readonly #orders = new Map<Deployment, Order>();
-  /** The ID of each deployment's last container that survived its start. */
-  readonly #containerIds = new Map<Deployment, string>();
+  /** Each deployment's last container that survived its start. */
+  readonly #survivors = new Map<Deployment, Container>();
   /** By deployment ID. */
   readonly #statuses = new Map<string, { readonly view: DeploymentView; readonly since: string }>();
   #loop: WorkloadLoop | undefined;
@@ -94,7 +94,7 @@ export class AgentLoop {
     this.#world = world;
     this.#podman = new Podman(machine, {
       nowMs: () => world.nowMs(),
-      onPull: (kind, content) => this.#noteBeginning(kind, content),
+      onBegin: (kind, content) => this.#noteBeginning(kind, content),
       onStart: (container, survives) => this.#noteStart(container, survives),
     });
   }
@@ -129,6 +129,11 @@ export class AgentLoop {
     return this.#orders.get(kind)?.wasFailing ?? false;
   }
 
+  /** Whether the stack's volume holds what another job than the installed one has written. */
+  get hasForeignOutput(): boolean {
+    return this.#podman.hasForeignOutput;
+  }
+
   isRunning(kind: Deployment): boolean {
     return this.#podman.running(kind) !== undefined;
   }
@@ -141,7 +146,7 @@ export class AgentLoop {
       if (runs[kind] && !this.#podman.has(kind)) runs[kind] = harmedSinceMs[kind] = undefined;
     }
     if (runs.release.startedAtMs !== this.#processStartedAtMs) this.#kill();
-    this.#podman.checkHealth();
+    this.#podman.tick();
     this.#loop ??= this.#startLoop();
     this.#podman.clock.tick();
   }
@@ -210,7 +215,7 @@ export class AgentLoop {
   #noteOrder(kind: Deployment, entry: DesiredStateEntry | undefined): void {
     if (entry?.workload.kind !== "containers") return void this.#orders.delete(kind);
     const [machine, before, nowMs] = [this.#machine, this.#orders.get(kind), this.#world.nowMs()];
-    const content = contentIn(entry.workload.containers[0]?.image ?? "");
+    const content = contentOf(entry.workload);
     const [revision, secretVersion] = [entry.revision, entry.values?.secrets?.key];
     if (before?.content === content && before.revision === revision && before.secretVersion === secretVersion) return;
     if (before?.content !== content) machine.changed[kind] = { fromMs: nowMs, untilMs: nowMs };
@@ -239,14 +244,16 @@ export class AgentLoop {
     this.#machine.begin(kind, content, order.revision);
   }
 
-  #noteStart({ content, id, kind }: Container, survives: boolean): void {
+  #noteStart(container: Container, survives: boolean): void {
+    const { content, kind } = container;
     const [machine, order, atMs] = [this.#machine, this.#orders.get(kind), this.#world.nowMs()];
     const program = machine.runs[kind];
     this.#noteBeginning(kind, content);
-    if (program !== undefined && this.#containerIds.get(kind) === id) return void (program.startedAtMs = atMs);
+    const isRestart = sameJson(this.#survivors.get(kind), container);
+    if (program !== undefined && isRestart) return void (program.startedAtMs = atMs);
     if (program !== undefined && order?.content === content) this.lastSwitch = { atMs, content, isFix: order.isFix };
     if (!survives) return;
-    this.#containerIds.set(kind, id);
+    this.#survivors.set(kind, container);
     machine.run(kind, content);
   }
 

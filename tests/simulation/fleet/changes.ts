@@ -77,8 +77,18 @@ export const binaryOf = (content: number, { arch, form }: Build) => sha256Hex(`$
 
 /** The number in a version or an image. */
 export function contentIn(text: string): number {
-  return Number(/(?:^1\.|app:|cache:)(\d+)/.exec(text)?.[1]);
+  return Number(/(?:^1\.|:)(\d+)/.exec(text)?.[1]);
 }
+
+/** The content of a workload: the highest number among its images. */
+export function contentOf({ containers }: { readonly containers: readonly { readonly image: string }[] }): number {
+  return Math.max(...containers.map(({ image }) => contentIn(image)));
+}
+
+export const imageOf = (name: string, content: number) => `registry.example/${name}:${content}`;
+
+/** The first deployment's container, without its image. */
+export const APP = { name: "app", secrets: [{ name: "key" }], healthCheck: { command: ["true"] } };
 
 export function deploymentOfImage(image: string): Deployment {
   return image.includes("/cache:") ? "neighbour" : "deployment";
@@ -86,18 +96,8 @@ export function deploymentOfImage(image: string): Deployment {
 
 /** The members of a spec that hold its content. */
 export function specOf(kind: Kind, content: number) {
-  if (kind === "neighbour") {
-    return { podmanV0: { containers: [{ name: "cache", image: `registry.example/cache:${content}` }] } };
-  }
-  if (kind === "deployment") {
-    const container = {
-      name: "app",
-      image: `registry.example/app:${content}`,
-      secrets: [{ name: "key" }],
-      healthCheck: { command: ["true"] },
-    };
-    return { podmanV0: { containers: [container] } };
-  }
+  if (kind === "neighbour") return { podmanV0: { containers: [{ name: "cache", image: imageOf("cache", content) }] } };
+  if (kind === "deployment") return { podmanV0: { containers: [{ ...APP, image: imageOf("app", content) }] } };
   const artifacts = BUILDS.map((build) => ({
     ...build,
     url: `https://artifacts.example/${content}/${build.arch}-${build.form}`,

@@ -26,6 +26,7 @@ export function asOldAgentReports(view: DeploymentView): DeploymentView {
   const containers = view.containers.map(({ name, state }) => ({ name, state }));
   return defined({
     ...view,
+    excusedExitAt: undefined,
     failedContainer: undefined,
     healthy: undefined,
     serving: undefined,

@@ -3,9 +3,11 @@
  *
  * @module
  */
-import type { PullOptions } from "../../../agent/podman/port.ts";
+import type { EngineContainer, PullOptions } from "../../../agent/podman/port.ts";
+import { memoize } from "../../../lib/memoize.ts";
 import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
 import { contentIn, type Deployment, deploymentOfImage, type Flaw, isTypo, type Traits } from "./changes.ts";
+import { type Part, partOf, PARTS } from "./stack.ts";
 import { TickClock } from "./tick_clock.ts";
 
 /** What Podman needs of its device. `machine.ts` describes each member. */
@@ -17,16 +19,29 @@ export interface Hardware {
   flawOf(content: number): Flaw | undefined;
 }
 
+/** A deployment's only container, or the client of its stack. */
 export interface Container {
   readonly id: string;
   readonly kind: Deployment;
+  /** For a client, the content of the whole stack. */
   readonly content: number;
+}
+
+interface Described extends EngineContainer {
+  readonly kind: Deployment;
+  readonly part: Part;
+  readonly tag: number;
 }
 
 interface Observer {
   nowMs(): number;
-  onPull(kind: Deployment, content: number): void;
-  /** @param survives False if it has exited at once */
+  /** An image is being downloaded, or a server or job starts. */
+  onBegin(kind: Deployment, content: number): void;
+  /**
+   * A container has started, or a stack has got another content beneath its running client.
+   *
+   * @param survives False if it has exited at once
+   */
   onStart(container: Container, survives: boolean): void;
 }
 
@@ -37,6 +52,12 @@ export class Podman extends FakeEngine {
   readonly #observer: Observer;
   /** By image. A download that was interrupted goes on where it stopped. */
   readonly #downloadEndsAtMs = new Map<string, number>();
+  /** The tag of the last server that survived its start. Zero without a stack. */
+  #serverTag = 0;
+  /** The tag of the last job that has written to the volume. */
+  #outputTag: number | undefined;
+  /** The content with which the client was last reported. */
+  #reportedContent = 0;
 
   constructor(hardware: Hardware, observer: Observer) {
     super();
@@ -49,7 +70,7 @@ export class Podman extends FakeEngine {
 
   override async pull(image: string, signal: AbortSignal, options?: PullOptions): Promise<string> {
     const [{ clock }, hardware, content] = [this, this.#hardware, contentIn(image)];
-    this.#observer.onPull(deploymentOfImage(image), content);
+    this.#observer.onBegin(deploymentOfImage(image), content);
     const endsAtMs = this.#downloadEndsAtMs.get(image) ?? clock.nowMs() + hardware.traits.installS * 1_000;
     this.#downloadEndsAtMs.set(image, endsAtMs);
     while (clock.nowMs() < endsAtMs || !hardware.hasNetwork) await clock.sleep(0, signal);
@@ -61,47 +82,105 @@ export class Podman extends FakeEngine {
 
   override async start(id: string): Promise<void> {
     await super.start(id);
-    this.#run(id);
+    for (const container of this.#described) if (container.id === id) this.#run(container);
   }
 
   override boot(): void {
     super.boot();
-    for (const { id, phase } of this.all) if (phase === "running") this.#run(id);
+    for (const container of this.#described) if (container.phase === "running") this.#run(container);
   }
 
   /** The container of a deployment that runs now. */
   running(kind: Deployment): Container | undefined {
-    return this.all.filter(({ phase }) => phase === "running").map(({ id }) => this.#describe(id))
-      .find((container) => container.kind === kind);
+    const found = this.#described.find((one) => one.kind === kind && one.part === "app" && one.phase === "running");
+    return found && this.#withContent(found);
   }
 
   has(kind: Deployment): boolean {
-    return this.all.some(({ id }) => this.#describe(id).kind === kind);
+    return this.#described.some((container) => container.kind === kind);
   }
 
-  checkHealth(): void {
-    for (const { health, id, phase } of this.all) {
-      const isSick = this.#hardware.isUnhealthy && this.#describe(id).kind === "deployment";
-      const result = isSick ? "unhealthy" : "healthy";
-      if (phase === "running" && health !== null && health !== result) this.alter(id, { health: result });
-    }
+  /** Whether the volume holds what another job than the installed one has written. */
+  get hasForeignOutput(): boolean {
+    return this.#outputTag !== undefined && this.has("deployment") && this.#outputTag !== this.#jobTag;
+  }
+
+  /** Lets the containers do what they do in one tick. */
+  tick(): void {
+    if (this.#serverTag > 0) this.#tickStack();
+    this.#checkHealth();
   }
 
   protected override clockS(): number {
     return Math.floor(this.#observer.nowMs() / 1_000);
   }
 
-  #run(id: string): void {
-    const container = this.#describe(id);
-    const secrets = this.specOf(id).secrets?.map(({ name }) => new TextDecoder().decode(this.secretValues.get(name)));
-    const exits = this.#hardware.flawOf(container.content)?.symptom === "neverStarts" || secrets?.some(isTypo);
-    if (exits) this.exit(id, 1);
-    this.checkHealth();
-    this.#observer.onStart(container, !exits);
+  #tickStack(): void {
+    const running = this.#described.filter(({ phase }) => phase === "running");
+    for (const { id, part } of running) if (part === "migrate") this.exit(id, 0);
+    const client = this.running("deployment");
+    if (client === undefined) return;
+    const isServed = running.some((container) => container.part === "db" && this.#isWarm(container));
+    if (!isServed) this.restart(client.id);
+    if (!isServed || client.content !== this.#reportedContent) this.#report(client, true);
   }
 
-  #describe(id: string): Container {
-    const { image } = this.specOf(id);
-    return { id, kind: deploymentOfImage(image), content: contentIn(image) };
+  #isWarm({ id, startedAtS }: Described): boolean {
+    return Math.max(0, this.clockS() - startedAtS) >= Number(this.specOf(id).env.WARM_UP_S);
   }
+
+  #checkHealth(): void {
+    for (const { health, id, kind, phase } of this.#described) {
+      const isSick = this.#hardware.isUnhealthy && kind === "deployment";
+      const result = isSick ? "unhealthy" : "healthy";
+      if (phase === "running" && health !== null && health !== result) this.alter(id, { health: result });
+    }
+  }
+
+  #run(container: Described): void {
+    const { id, kind, part, tag } = container;
+    const exits = this.#exitsAtOnce(container);
+    if (exits) this.exit(id, 1);
+    this.#checkHealth();
+    if (part === "app") return this.#report(this.#withContent(container), !exits);
+    this.#observer.onBegin(kind, tag);
+    if (part === "db" && !exits) this.#serverTag = tag;
+    if (part === "migrate" && this.specOf(id).volumes.length > 0) this.#outputTag = tag;
+  }
+
+  /** Of the parts that a flawed change replaces, the last one fails, so that the earlier ones have run by then. */
+  #exitsAtOnce({ id, kind, part, tag }: Described): boolean {
+    const secrets = this.specOf(id).secrets?.map(({ name }) => new TextDecoder().decode(this.secretValues.get(name)));
+    if (secrets?.some(isTypo)) return true;
+    const laterParts: readonly Part[] = PARTS.slice(PARTS.indexOf(part) + 1);
+    const isLast = !this.#described.some((one) =>
+      one.kind === kind && one.tag === tag && laterParts.includes(one.part)
+    );
+    return isLast && this.#hardware.flawOf(tag)?.symptom === "neverStarts";
+  }
+
+  #report(container: Container, survives: boolean): void {
+    if (container.kind === "deployment") this.#reportedContent = container.content;
+    this.#observer.onStart(container, survives);
+  }
+
+  #withContent({ id, kind, tag }: Described): Container {
+    return { id, kind, content: kind === "deployment" ? Math.max(tag, this.#serverTag, this.#jobTag) : tag };
+  }
+
+  /** The tag of the newest job that has succeeded. Zero if there is none. */
+  get #jobTag(): number {
+    const isDone = ({ exitCode, part, phase }: Described) => part === "migrate" && phase === "exited" && exitCode === 0;
+    return this.#described.findLast(isDone)?.tag ?? 0;
+  }
+
+  get #described(): Described[] {
+    return this.all.map(this.#describe);
+  }
+
+  /** The fake engine replaces a container's object at each change, so what is remembered here stays true. */
+  readonly #describe = memoize((container: EngineContainer): Described => {
+    const { image } = this.specOf(container.id);
+    return { ...container, kind: deploymentOfImage(image), part: partOf(image), tag: contentIn(image) };
+  });
 }

@@ -41,6 +41,10 @@ export class ReportReferee {
   judgeReady(): void {
     const [truth, machines] = [this.#truth, [...this.#world.machines.values()]];
     for (const machine of machines) this.#noteHealth(machine);
+    for (const { id, workload } of machines) {
+      const isReady = workload.statusOf("deployment")?.phase === "ready";
+      assert(!isReady || !workload.hasForeignOutput, `${id} is ready, but serves what another version's job has made`);
+    }
     for (const kind of KINDS) {
       const wish = truth.wishes[kind];
       if (wish === undefined || this.#soaked.has(wish.content)) continue;

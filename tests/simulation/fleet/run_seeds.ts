@@ -1,15 +1,15 @@
 /**
  * Runs seeds of the fleet model in one process. It prints a line for each that fails, and writes its diary to
  * `FOLDER/SEED.txt`. With `--all`, it writes the diaries of the others too. With `--windows`, it tells the stories of
- * change windows.
+ * change windows. With `--plain`, no seed gets a stack or spare devices.
  *
- *     ./dev deno run -A tests/simulation/fleet/run_seeds.ts [--all] [--windows] FOLDER 1000-1199 1234 ...
+ *     ./dev deno run -A tests/simulation/fleet/run_seeds.ts [--all] [--windows] [--plain] FOLDER 1000-1199 1234 ...
  *
  * @module
  */
 import { cpuUsage } from "node:process";
 import { report } from "../../../testing/report.ts";
-import { tellStory } from "./story.ts";
+import { tellStory, variantOf } from "./story.ts";
 import { tellWindowStory } from "./window_story.ts";
 
 function seedsIn(range: string): number[] {
@@ -19,17 +19,19 @@ function seedsIn(range: string): number[] {
 }
 
 function usage(): never {
-  report("Usage: run_seeds.ts [--all] [--windows] FOLDER SEED|FIRST-LAST...");
+  report("Usage: run_seeds.ts [--all] [--windows] [--plain] FOLDER SEED|FIRST-LAST...");
   Deno.exit(2);
 }
 
-const [folder, ...ranges] = Deno.args.filter((argument) => !["--all", "--windows"].includes(argument));
+const [folder, ...ranges] = Deno.args.filter((argument) => !["--all", "--windows", "--plain"].includes(argument));
 if (folder === undefined || ranges.length === 0) usage();
 const seeds = ranges.flatMap(seedsIn);
 await Deno.mkdir(folder, { recursive: true });
+const tell = Deno.args.includes("--windows") ? tellWindowStory : undefined;
+const isPlain = tell !== undefined || Deno.args.includes("--plain");
 let failed = 0;
 for (const seed of seeds) {
-  const { diary, failure } = await tellStory(seed, Deno.args.includes("--windows") ? tellWindowStory : undefined);
+  const { diary, failure } = await tellStory(seed, tell, isPlain ? {} : variantOf(seed));
   if (failure !== undefined) {
     failed++;
     report(`${seed}: ${failure.message.split("\n")[0]}`);

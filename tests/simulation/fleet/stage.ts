@@ -14,12 +14,20 @@ import { judgeLiveness } from "./liveness_referee.ts";
 import type { Machine } from "./machine.ts";
 import { PlacementReferee } from "./placement_referee.ts";
 import { ReportReferee } from "./report_referee.ts";
+import type { Stack } from "./stack.ts";
 import { namesOf, type Outage, RESTLESS_PERIOD_S, Truth } from "./truth.ts";
 import { type Manifest, type Status, TICK_S, World } from "./world.ts";
 
 export const SITES = ["dock", "mall", "mill", "town"];
 /** The first is the most common. */
 export const MODELS = ["m1", "m1", "m2"];
+
+/** How a fleet differs from the plain one, which has deployments of one container and uses all its devices. */
+export interface Variant {
+  readonly stack?: Stack | undefined;
+  /** Whether some devices are set up, and then stay in a drawer for weeks. */
+  readonly hasSpares?: boolean;
+}
 
 export class Stage {
   readonly world = new World(200);
@@ -42,7 +50,7 @@ export class Stage {
   readonly #outages = new Map<Machine, number>();
   readonly #away = new Set<Machine>();
 
-  constructor(readonly dice: Dice) {}
+  constructor(readonly dice: Dice, readonly variant: Variant = {}) {}
 
   get machines(): Machine[] {
     return [...this.world.machines.values()];
@@ -51,7 +59,9 @@ export class Stage {
   /** Call {@link Truth.readSpecs} afterwards. */
   async enroll(build: Traits["build"] = BUILDS[0], oldShare = 0.2): Promise<Machine> {
     const { dice, world } = this;
-    const [site, model, isOld] = [dice.pick(SITES), dice.pick(MODELS), dice.chance(oldShare)];
+    const [site, model] = [dice.pick(SITES), dice.pick(MODELS)];
+    // The model's older agent knows no start order.
+    const isOld = dice.chance(oldShare) && this.variant.stack === undefined;
     // Names begin with the site, as they do in real fleets, so the first ten names are no fair sample.
     const id = `${site}${world.machines.size}-${model}-${build.arch[0]}${build.form[0]}${isOld ? "-old" : ""}`;
     const traits = { build, isOld, installS: TICK_S * Math.ceil((20 + dice.below(25)) / TICK_S), model, site };

@@ -15,12 +15,16 @@ import { Dice } from "./dice.ts";
 import { EPISODES } from "./episodes.ts";
 import type { Machine } from "./machine.ts";
 import { isPlainlyBad, noticedWithinS } from "./plain_harm.ts";
-import { MODELS, SITES, Stage } from "./stage.ts";
+import { MODELS, SITES, Stage, type Variant } from "./stage.ts";
 import { Storm } from "./storm.ts";
 import { GROUP, namesOf, RESTLESS_PERIOD_S } from "./truth.ts";
 
 /** How many devices have each of the {@link BUILDS}. Most have more of an architecture than a bad change may harm. */
 const FLEETS = [[4], [8], [13], [14], [16], [18], [24], [11, 4], [9, 7], [13, 0, 3], [12, 0, 12], [12, 3, 11, 2]];
+
+/** Without their spares, most of these have too few devices to make a version stable. */
+const FLEETS_WITH_SPARES = [[6], [10], [16], [24]];
+const WEEK_HOURS = 7 * 24;
 
 /** What changes together. */
 const PLOTS: readonly (readonly Subject[])[] = [
@@ -42,15 +46,23 @@ const PLOTS: readonly (readonly Subject[])[] = [
 /** What is wrong with the fleet before any change. */
 const CIRCUMSTANCES = ["none", "none", "none", "broken", "firewall", "unhealthy", "night", "restless", "metered"];
 
+/** Chooses a seed's variant with dice of its own, so that the plain fleet still gets the same story from that seed. */
+export function variantOf(seed: number): Variant {
+  const dice = new Dice(seed ^ 0x5eed_5eed);
+  const stack = { hasVolume: dice.chance(0.5), warmUpS: dice.pick([0, 20]) };
+  return { stack: dice.chance(0.5) ? stack : undefined, hasSpares: dice.chance(0.2) };
+}
+
 /** The diary of a seed, and what went wrong, if anything. Stories share globals, so tell only one at a time. */
 export async function tellStory(
   seed: number,
   tell = (stage: Stage) => new Story(stage).tell(),
+  variant: Variant = {},
 ): Promise<{ diary: readonly string[]; failure?: Error }> {
   const { random } = Math;
   // The operator's retries have jitter.
   Math.random = seededRandom(seed);
-  const stage = new Stage(new Dice(seed));
+  const stage = new Stage(new Dice(seed), variant);
   try {
     await tell(stage);
     return { diary: stage.world.diary };
@@ -83,12 +95,16 @@ class Story {
     const [stage, dice] = [this.#stage, this.#dice];
     const episode = dice.pick(EPISODES);
     const kind = episode?.kind ?? dice.pick(this.#kinds);
-    await this.#setUp(episode?.fleet ?? dice.pick(FLEETS), episode === undefined ? this.#kinds : [kind]);
+    // An episode decides for itself who is away.
+    const hasSpares = episode === undefined && stage.variant.hasSpares;
+    const fleet = episode?.fleet ?? dice.pick(hasSpares ? FLEETS_WITH_SPARES : FLEETS);
+    await this.#setUp(fleet, episode === undefined ? this.#kinds : [kind]);
     if (dice.chance(0.5)) await stage.age(24);
     if (episode !== undefined) {
       stage.world.note(`episode: ${episode.tell.name}`);
       return await episode.tell({ stage, admin: this.#admin, kind });
     }
+    if (hasSpares) return await this.#withSpares();
     const circumstance = dice.pick(CIRCUMSTANCES);
     const morning = await this.#bringAbout(circumstance);
     await this.#admin.chooseCanaries();
@@ -97,6 +113,26 @@ class Story {
     await this.#stage.skip(10);
     morning();
     await this.#admin.finish();
+  }
+
+  /** Half of the fleet or more misses two changes in a drawer, and must catch up when it is unpacked weeks later. */
+  async #withSpares(): Promise<void> {
+    const [stage, dice, admin] = [this.#stage, this.#dice, this.#admin];
+    await stage.age(24);
+    const spares = dice.some(Math.ceil(stage.machines.length * dice.pick([0.5, 0.7])), stage.machines);
+    const unpack = stage.cutOff(spares);
+    await stage.run(150);
+    await stage.age(3 * WEEK_HOURS);
+    for (const kind of this.#kinds) await admin.change(kind, undefined, { targetSelector: {} });
+    await admin.finish();
+    await stage.skip(WEEK_HOURS);
+    await stage.run(45);
+    admin.noteServed(this.#kinds);
+    await admin.chooseCanaries();
+    await this.#round();
+    await stage.skip(2 * WEEK_HOURS);
+    unpack();
+    await admin.finish();
   }
 
   async #setUp(fleet: readonly number[], kinds: readonly Kind[]): Promise<void> {

@@ -4,13 +4,14 @@
  *
  * @module
  */
-import { tellStory } from "./story.ts";
+import { tellStory, variantOf } from "./story.ts";
 
-/** Declares a test for each seed. */
-export function testSeeds(seeds: readonly number[]): void {
+/** Declares a test for each seed. A `plain` one gets neither a stack nor spare devices. */
+export function testSeeds(seeds: readonly number[], { plain = false } = {}): void {
   for (const seed of seeds) {
-    Deno.test(`bad changes stop and good ones finish, whatever else happens to the fleet (seed ${seed})`, async () => {
-      const { diary, failure } = await tellStory(seed);
+    const which = plain ? `plain seed ${seed}` : `seed ${seed}`;
+    Deno.test(`bad changes stop and good ones finish, whatever else happens to the fleet (${which})`, async () => {
+      const { diary, failure } = await tellStory(seed, undefined, plain ? {} : variantOf(seed));
       if (failure !== undefined) throw new Error(diary.join("\n"), { cause: failure });
     });
   }

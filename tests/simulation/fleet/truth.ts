@@ -6,7 +6,7 @@
  */
 import type { Device } from "../../../contracts/membership/device_resource.ts";
 import { deploymentChange } from "../../../fleet/deployments/staged_deployment.ts";
-import { contentIn, isTypo, type Kind, KINDS, RESOURCES, type Subject, versionOf } from "./changes.ts";
+import { contentIn, contentOf, isTypo, type Kind, KINDS, RESOURCES, type Subject, versionOf } from "./changes.ts";
 import type { Machine, Start } from "./machine.ts";
 import type { World } from "./world.ts";
 
@@ -84,7 +84,7 @@ export class Truth {
       if (resource === null) continue;
       const { spec } = resource;
       const selected = Object.entries(spec.targetSelector.matchLabels ?? {});
-      const content = contentIn("version" in spec ? spec.version : spec.podmanV0.containers[0]?.image ?? "");
+      const content = "version" in spec ? contentIn(spec.version) : contentOf(spec.podmanV0);
       const { revision = 1 } = spec;
       this.wishes[kind] = {
         content,

@@ -258,9 +258,12 @@ export class World implements Surroundings, AsyncDisposable {
   }
 }
 
+/** The members of a spec that the diary leaves out. */
+const OMITTED = ["artifacts", "allowedGroups", "dependsOn", "healthCheck", "secrets"];
+
 function abridged(spec: object | undefined): string {
   return JSON.stringify(
     spec,
-    (key, value) => ["artifacts", "allowedGroups", "healthCheck", "secrets"].includes(key) ? undefined : value,
+    (key, value) => OMITTED.includes(key) ? undefined : value,
   );
 }
