@@ -164,6 +164,8 @@ pure("a deployment status validates every field", () => {
     healthy: false,
     serving: "restored",
     limitedBy: "registry.example",
+    note: "build: the previous job could not restore its files",
+    excusedExitAt: "2026-11-30T07:30:00.000Z",
     bootId: "boot-1",
     containers,
   };
