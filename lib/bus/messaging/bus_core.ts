@@ -157,7 +157,7 @@ export class BusCore {
     const viewer = readOnlyUser(this.options.auth);
     if (viewer !== undefined && isRefusedSilently(subject)) throw new ReadOnlyError(what, viewer);
     this.requireConnected(what);
-    this.#reconnector.keepalive.expectAnswer();
+    this.expectAnswer();
     try {
       return await this.#reconnector.connection.request(request, timeoutMs);
     } catch (error) {
@@ -165,9 +165,14 @@ export class BusCore {
     }
   }
 
+  /** Announces a message that should be answered, so that a metered link is soon found dead if nothing comes. */
+  expectAnswer(): void {
+    this.#reconnector.keepalive.expectAnswer();
+  }
+
   /** Sends a ping and returns at once. When the reply arrives, the keepalive counts it as a sign of life. */
   ping(): void {
-    this.#reconnector.keepalive.expectAnswer();
+    this.expectAnswer();
     void this.#reconnector.connection.ping();
   }
 

@@ -21,7 +21,10 @@ export function openChannel(core: BusCore, { incoming, outgoing }: ChannelRoutes
   const unlisten = core.onStatus(({ kind }) => kind === "connected" && listener.onReconnected());
   return {
     send(data) {
-      if (core.connected) core.connection.publish(outgoing.subject, data, { reply: outgoing.reply });
+      if (!core.connected) return;
+      // A metered link at rest is found dead only after three minutes, and the peer gives up sooner.
+      core.expectAnswer();
+      core.connection.publish(outgoing.subject, data, { reply: outgoing.reply });
     },
     [Symbol.dispose]() {
       unlisten();
