@@ -110,6 +110,9 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
     ports.log.info("stopped before it was ready", { step: reporter.state.step });
   } finally {
     loops.end();
+    // The agent's exit would end the input of remote commands, so they must have ended first. The support service limits
+    // this wait, which runs beside the drain.
+    await ports.supportService?.sessionsEnded;
     await closeAll(options, loops, bus);
     if (!hasCrashed) await starts?.endInOrder();
     lock.release();

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { decodeBody, type ExecRequest, terminalSize } from "../../contracts/support/documents.ts";
 import { untilAborted } from "../../lib/async.ts";
 import { type Stream, StreamEnded } from "../../lib/bus/stream/stream.ts";
@@ -26,8 +27,19 @@ export async function runCommand(request: ExecRequest, stream: Stream, ports: Co
   }
   await using command = await ports.exec.start(container.id, request, stream.ended);
   const exited = command.wait((kind, bytes) => stream.write(kind, bytes));
-  await untilAborted(Promise.race([exited, passInput(stream, command)]), stream.ended);
-  await stream.finish("exit", { code: await exited });
+  try {
+    await untilAborted(Promise.race([exited, passInput(stream, command)]), stream.ended);
+    await stream.finish("exit", { code: await exited });
+  } catch (error) {
+    // The client is told first, because ending the command can take seconds.
+    closeAfter(error, stream);
+  }
+}
+
+/** Closes a stream whose work has failed, and tells the client why. */
+export function closeAfter(error: unknown, stream: Stream): void {
+  if (error instanceof StreamEnded) stream.close(error.reason, error.message);
+  else stream.close(isFleetError(error, "E_EXEC_INTERRUPTED") ? "Interrupted" : "Failed", errorText(error));
 }
 
 async function passInput(stream: Stream, command: RunningCommand): Promise<never> {

@@ -7,7 +7,7 @@
  * @module
  */
 import { accepts } from "../../contracts/core/codec.ts";
-import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { uuid } from "../../contracts/core/formats.ts";
 import { answerPrefix, streamRoutes, supportSubject } from "../../contracts/subjects.ts";
 import { decodeBody, type SupportRequest, supportRequest } from "../../contracts/support/documents.ts";
@@ -18,20 +18,25 @@ import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { relay } from "../../lib/bus/stream/relay.ts";
 import { refusalFrame, Stream, StreamEnded } from "../../lib/bus/stream/stream.ts";
+import { HANG_UP_MS } from "../podman/exec/port.ts";
 import { readPermissions } from "./permissions_file.ts";
-import { type CommandPorts, runCommand } from "./remote_command.ts";
+import { closeAfter, type CommandPorts, runCommand } from "./remote_command.ts";
 
-/** Maximum number of open streams. A browser opens up to six connections to one forwarded port. */
-export const STREAMS_MAX = 16;
+/** Maximum number of forwarded connections. A browser's tab opens up to seven, and a database pool often ten. */
+export const FORWARDS_MAX = 32;
+/**
+ * Maximum number of open streams, which leaves places that only commands can take. If all are busy on a link of
+ * 64 kbit/s, a heartbeat waits for about seven seconds.
+ */
+export const STREAMS_MAX = FORWARDS_MAX + 6;
 /** How long Podman keeps the monitor processes of a command that has ended, in minutes. They take about 0.5 MB. */
 export const MONITOR_MINUTES = 5;
 /** Maximum number of commands in that time. Without a limit, a script's loop could use up a small device's memory. */
 export const RECENT_COMMANDS_MAX = 200;
-/** How long a stopping agent waits for Podman to take the order to end the open commands, in ms. */
-const HANG_UP_MS = 1_000;
 
 const STOPPING = "the device's agent is stopping";
 const FULL = `the device has ${STREAMS_MAX} open commands and connections, which is its limit; close one of them`;
+const FORWARDS_FULL = `the device has ${FORWARDS_MAX} forwarded connections, which is its limit; close one of them`;
 const TOO_OFTEN = `the device has run ${RECENT_COMMANDS_MAX} commands in ${MONITOR_MINUTES} minutes, ` +
   "which is its limit; wait, or run them in one shell";
 
@@ -50,10 +55,17 @@ export class SupportService {
   /** The work on each open stream, by token. */
   readonly #sessions = new Map<string, Promise<void>>();
   readonly #requests = new Map<Stream, SupportRequest>();
+  #sessionsEnded = Promise.resolve();
+  #forwards = 0;
   #recentCommandsAtMs: number[] = [];
 
   constructor(options: SupportOptions) {
     this.#options = options;
+  }
+
+  /** Once the signal of {@link serve} has aborted, resolves when the commands have ended, or after {@link HANG_UP_MS}. */
+  get sessionsEnded(): Promise<void> {
+    return this.#sessionsEnded;
   }
 
   /** Reads the permissions again, and closes every stream that they do not allow. */
@@ -61,16 +73,21 @@ export class SupportService {
     const allowed = await readPermissions(this.#options.root);
     for (const [stream, request] of this.#requests) {
       const refusal = supportRefusal(allowed, request);
-      if (refusal !== null) stream.close("NotAllowed", refusal);
+      // A command that is under way is cut off, which its client must not mistake for a refusal to start it.
+      if (refusal !== null) stream.close(request.exec === undefined ? "NotAllowed" : "Interrupted", refusal);
     }
     return allowed;
   }
 
-  /** Serves requests until the signal aborts. Never fails, because a device works without this service. */
+  /**
+   * Serves requests until the signal aborts, and then ends the open commands. Never fails, because a device works
+   * without this service.
+   */
   async serve(bus: Pick<Bus, "openChannel" | "serve">, signal: AbortSignal): Promise<void> {
     const { clock, deviceId, log } = this.#options;
     const openChannel = bus.openChannel?.bind(bus);
     if (openChannel === undefined) return;
+    onAbort(signal, () => this.#sessionsEnded = this.#awaitSessions());
     const prefix = `${answerPrefix(deviceId)}.`;
     const onRequest = ({ reply, respond }: IncomingRequest) => {
       // Others can make NATS deliver a message here, but only an administrator can give it such a reply subject.
@@ -84,6 +101,11 @@ export class SupportService {
     };
     await bus.serve?.({ subject: supportSubject(deviceId), onRequest }, signal)
       .catch((error) => log.warn("cannot take support requests", { error: errorText(error) }));
+    await this.#sessionsEnded;
+  }
+
+  async #awaitSessions(): Promise<void> {
+    const { clock, log } = this.#options;
     await withDeadline(HANG_UP_MS, "end the commands", () => Promise.all(this.#sessions.values()), { clock })
       .catch((error) => log.warn("a remote command may still run", { error: errorText(error) }));
   }
@@ -92,13 +114,13 @@ export class SupportService {
     using _ = onAbort(signal, () => stream.close("Interrupted", STOPPING));
     try {
       const request = decodeBody(supportRequest, (await stream.read()).body);
-      this.#requests.set(stream, request);
-      await this.enforcePermissions();
+      const refusal = supportRefusal(await this.enforcePermissions(), request);
+      if (refusal !== null) throw new StreamEnded("NotAllowed", refusal);
       stream.ended.throwIfAborted();
+      this.#requests.set(stream, request);
       await this.#carryOut(request, stream);
     } catch (error) {
-      if (error instanceof StreamEnded) stream.close(error.reason, error.message);
-      else stream.close(isFleetError(error, "E_EXEC_INTERRUPTED") ? "Interrupted" : "Failed", errorText(error));
+      closeAfter(error, stream);
     } finally {
       this.#requests.delete(stream);
       stream[Symbol.dispose]();
@@ -118,9 +140,17 @@ export class SupportService {
       return await runCommand(exec, stream, containers);
     }
     if (port === undefined) throw new StreamEnded("Failed", "the request has neither a command nor a port");
+    using _ = this.#admitForward();
     using socket = await connectLocally(port);
     socket.setNoDelay(true);
     await relay(socket, stream);
+  }
+
+  /** Counts a connection against {@link FORWARDS_MAX} until the result is disposed. @throws {StreamEnded} */
+  #admitForward(): Disposable {
+    if (this.#forwards >= FORWARDS_MAX) throw new StreamEnded("Busy", FORWARDS_FULL);
+    this.#forwards++;
+    return { [Symbol.dispose]: () => void this.#forwards-- };
   }
 
   /** Counts a command against {@link RECENT_COMMANDS_MAX}. @throws {StreamEnded} if it is one too many */

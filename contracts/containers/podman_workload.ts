@@ -202,6 +202,13 @@ const containerLabels = withRules(ownLabels, {
   message: `must not have a key that begins with ${OWN_LABEL_PREFIX}`,
 });
 
+/** A user in a container, by name or number, and optionally a group. */
+export const containerUser: Decoder<string> = text({
+  what: "a user or user:group",
+  maxChars: CONTAINER_USER_MAX_CHARS,
+  pattern: /^[A-Za-z0-9_][A-Za-z0-9_.-]*(?::[A-Za-z0-9_][A-Za-z0-9_.-]*)?$/,
+});
+
 /**
  * The fields of a container. A new field needs a new schema version of desired-state entries: see
  * docs/development/architecture.md#a-field-of-a-container.
@@ -230,11 +237,7 @@ const containerShape = object({
   volumes: described("What to mount, each at its own target.", optional(list(volume, VOLUMES_MAX)), keyedBy("target")),
   user: described(
     "The user to run as, by name or number. Defaults to the image's.",
-    optional(text({
-      what: "a user or user:group",
-      maxChars: CONTAINER_USER_MAX_CHARS,
-      pattern: /^[A-Za-z0-9_][A-Za-z0-9_.-]*(?::[A-Za-z0-9_][A-Za-z0-9_.-]*)?$/,
-    })),
+    optional(containerUser),
   ),
   networkMode: described(
     "The container's network, if it has no sharedNetwork. Default 'private', unless Podman is configured " +

@@ -18,11 +18,13 @@ import {
 } from "../core/codec.ts";
 import { detail, resourceName } from "../core/formats.ts";
 import { described } from "../core/schema.ts";
-import { containerName } from "../containers/podman_workload.ts";
+import { containerName, containerUser } from "../containers/podman_workload.ts";
 import { FRAME_BODY_MAX_BYTES } from "./frames.ts";
 import { tcpPort } from "./permissions.ts";
 
 export const SUPPORT_SCHEMA = 1;
+/** The schema of a request with `exec.user`. An older agent must refuse it, because it would ignore the user. */
+export const SUPPORT_USER_SCHEMA = 2;
 
 /** The body of a `resize` message. */
 export const terminalSize = object({
@@ -41,12 +43,13 @@ const execRequest = object({
   command: described("The program and its arguments.", remoteCommand),
   stdin: described("Whether the command gets input.", flag),
   terminal: described("Present if the command gets a terminal.", optional(terminalSize)),
+  user: described("The user to run as, if not the container's. It needs schema 2.", optional(containerUser)),
 });
 export type ExecRequest = Decoded<typeof execRequest>;
 
 /** The body of the `open` message, which is the client's first. */
 export const supportRequest = object({
-  schema: integer(1, SUPPORT_SCHEMA),
+  schema: integer(1, SUPPORT_USER_SCHEMA),
   exec: described("The command to run.", optional(execRequest)),
   port: described("The port to connect to, if there is no command.", optional(tcpPort)),
   dryRun: described("Whether the device only checks its permissions, and answers with 'end'.", optional(flag)),

@@ -7,6 +7,8 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { instantAt } from "../../contracts/core/formats.ts";
 import type { ChangeAuthor } from "../../contracts/history/history_records.ts";
+import type { ExecRequest } from "../../contracts/support/documents.ts";
+import { withDetail } from "../../fleet/display/format.ts";
 import { storeDeviceChanges } from "../../fleet/history/device_events.ts";
 import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
 import { readBrokerTimeMs } from "../../lib/bus/client/nats_bus.ts";
@@ -16,7 +18,7 @@ import { note, type Terminal } from "../render/terminal.ts";
 interface Session {
   readonly deviceId: string;
   readonly author: ChangeAuthor;
-  readonly target: { readonly deployment: string; readonly container: string } | { readonly port: number };
+  readonly target: Pick<ExecRequest, "container" | "deployment" | "user"> | { readonly port: number };
 }
 
 /** Records a session. Only warns if the write fails, because a full history must not keep anyone from a repair. */
@@ -25,9 +27,10 @@ export async function recordSession(
   terminal: Terminal,
   { author, deviceId, target }: Session,
 ): Promise<void> {
-  const event = "port" in target
-    ? { action: "PortForward", detail: `port ${target.port}` }
-    : { action: "Exec", detail: `${target.deployment}/${target.container}` };
+  const event = "port" in target ? { action: "PortForward", detail: `port ${target.port}` } : {
+    action: "Exec",
+    detail: withDetail(`${target.deployment}/${target.container}`, target.user && `as ${target.user}`),
+  };
   try {
     const nowMs = await readBrokerTimeMs(core);
     const stamp = { at: instantAt(nowMs), author };

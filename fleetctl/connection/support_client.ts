@@ -5,7 +5,12 @@
  */
 import type { FleetError } from "../../contracts/core/errors.ts";
 import { streamRoutes, supportSubject } from "../../contracts/subjects.ts";
-import { type StreamEnding, SUPPORT_SCHEMA, type SupportRequest } from "../../contracts/support/documents.ts";
+import {
+  type StreamEnding,
+  SUPPORT_SCHEMA,
+  SUPPORT_USER_SCHEMA,
+  type SupportRequest,
+} from "../../contracts/support/documents.ts";
 import { decodeFrame } from "../../contracts/support/frames.ts";
 import { supportRefusal } from "../../contracts/support/permissions.ts";
 import { DeviceRequests } from "../../fleet/requests/device_requests.ts";
@@ -56,9 +61,16 @@ export class SupportClient {
       throw this.#requests.error("E_SUPPORT", `its agent ${agentVersion} is too old for that; upgrade it`);
     }
     await this.#requests.requireReachable("E_SUPPORT", "check its power and network, and try again");
-    if (supportRefusal(support, target) === null) return;
-    // Ask the device itself, because root may have allowed the request since the device's last report.
-    await this.withStream({ ...target, dryRun: true }, (stream) => stream.read());
+    const hasUser = target.exec?.user !== undefined;
+    if (!hasUser && supportRefusal(support, target) === null) return;
+    // Ask the device itself, because root may have allowed the request since the device's last report. A dry run ends as
+    // `Failed` only if the agent cannot decode it.
+    await this.withStream({ ...target, dryRun: true }, (stream) =>
+      stream.read().catch((error) => {
+        const isTooOld = hasUser && error instanceof StreamEnded && error.reason === "Failed";
+        if (!isTooOld) throw error;
+        throw this.#requests.error("E_SUPPORT", `its agent ${agentVersion} is too old for --user; upgrade it`);
+      }));
   }
 
   /** Opens a stream, and closes it after `work`. @throws {FleetError} if the device refuses, or the stream is cut */
@@ -67,7 +79,8 @@ export class SupportClient {
     const routes = { incoming: up, outgoing: down };
     using stream = new Stream((listener) => openChannel(this.#core, routes, listener), systemClock);
     using _ = onAbort(this.#closing.signal, () => stream[Symbol.dispose]());
-    stream.post("open", { schema: SUPPORT_SCHEMA, ...target });
+    const schema = target.exec?.user === undefined ? SUPPORT_SCHEMA : SUPPORT_USER_SCHEMA;
+    stream.post("open", { schema, ...target });
     try {
       return await work(stream);
     } catch (error) {

@@ -14,6 +14,7 @@ import { resolveConnection } from "../../fleetctl/connection/settings.ts";
 import { fleetAccounts } from "../../fleetctl/nats/accounts.ts";
 import type { RawStdio } from "../../fleetctl/render/raw_stdio.ts";
 import { runFleetctl } from "../../fleetctl/run_fleetctl.ts";
+import type { BusBounds, BusOptions } from "../../lib/bus/nats_settings.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { bytesOf } from "../bytes.ts";
@@ -58,16 +59,25 @@ class MemoryOutput {
   }
 }
 
+interface SupportDeviceOptions {
+  readonly clock?: Clock;
+  /** The times of the device's connection. */
+  readonly bounds?: Partial<BusBounds>;
+  /** The service of an earlier agent. */
+  readonly Service?: typeof SupportService;
+}
+
 /** Starts the device `d`, which allows nothing yet. The server also knows `admin`, a viewer and the device `other`. */
 export async function startSupportDevice(
   stack: AsyncDisposableStack,
   containers: CommandPorts | null,
-  clock: Clock = systemClock,
+  { bounds = {}, clock = systemClock, Service = SupportService }: SupportDeviceOptions = {},
 ) {
   const { dir: root } = stack.use(await tempFolder());
   await Deno.mkdir(dirname(root + PERMISSIONS_FILE), { recursive: true });
   const password = "x";
-  await Deno.writeTextFile(`${root}/password`, password, { mode: 0o600 });
+  const passwordFile = `${root}/password`;
+  await Deno.writeTextFile(passwordFile, password, { mode: 0o600 });
   const accounts = fleetAccounts({
     programs: [{ user: "admin", password }],
     devices: ["d", "other"].map((deviceId) => ({ deviceId, password })),
@@ -79,7 +89,7 @@ export async function startSupportDevice(
   );
   const link = stack.use(await startSlowLink(server.port, { bytesPerMs: 20_000, roundTripMs: 2 }));
   const linkUrl = `nats://127.0.0.1:${link.port}`;
-  const connect = async (user: string, changes: { deviceId?: string; servers?: string[] } = {}) => {
+  const connect = async (user: string, changes: Partial<BusOptions> = {}) => {
     const auth = { kind: "password", user, password: { value: password } } as const;
     return stack.adopt(await openTestBus(server, { auth, ...changes }), (bus) => bus.close());
   };
@@ -90,8 +100,8 @@ export async function startSupportDevice(
   await infos.put("d", bytesOf({ ...info, support: { exec: false, ports: [] } }));
   await infos.put("other", bytesOf(info));
 
-  const bus = await connect("d", { deviceId: "d", servers: [linkUrl] });
-  const service = new SupportService({ deviceId: "d", root, containers, clock, log: silentLogger });
+  const bus = await connect("d", { deviceId: "d", servers: [linkUrl], bounds });
+  const service = new Service({ deviceId: "d", root, containers, clock, log: silentLogger });
   const stopping = new AbortController();
   const serving = service.serve(bus, stopping.signal);
   const stopAgent = () => {
@@ -107,6 +117,7 @@ export async function startSupportDevice(
     connect,
     /** The link of both the device and `fleetctl`. */
     link,
+    passwordFile,
     service,
     stopAgent,
     writePermissions: (text: string) => Deno.writeTextFile(root + PERMISSIONS_FILE, text, { mode: 0o644 }),
@@ -119,7 +130,7 @@ export async function startSupportDevice(
         signal: interrupt.signal,
         resolveConnection: (flags) => resolveConnection(flags, () => undefined),
       });
-      const login = ["--server", linkUrl, "--user", user, "--password-file", `${root}/password`];
+      const login = ["--server", linkUrl, "--user", user, "--password-file", passwordFile];
       const exited: Promise<number> = runFleetctl([...login, ...args], world)
         .catch((error) => interrupt.signal.aborted ? 130 : Promise.reject(error));
       return { exited, stdio, terminal, interrupt: () => interrupt.abort() };

@@ -132,8 +132,8 @@ interface PodmanEngineOptions {
    * journal. Existing containers keep their log driver: the agent does not recreate a container to change its driver.
    */
   readonly lastWords?: { save(id: string, ending: Ending): Promise<void> } | undefined;
-  /** The remote commands, which must be interrupted before their container can stop. */
-  readonly commands?: { duringStop(id: string): Disposable } | undefined;
+  /** The remote commands, which must be ended before their container stops. */
+  readonly commands?: { duringStop(id: string): Promise<Disposable> } | undefined;
   /** A prefix for the host paths that Podman reports, for tests in which Podman sees another root directory. */
   readonly machineRoot?: string;
   /** Shorter timeouts, for tests. */
@@ -575,7 +575,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async stop(id: string, kill = false): Promise<void> {
-    using _ = this.#commands?.duringStop(id);
+    using _ = await this.#commands?.duringStop(id);
     this.#pastRuns.beforeStop(id);
     if (!await this.#loans?.wouldLend()) return await this.#stop(id, kill);
     if (!kill) await signalAndWait(this.#api, id, systemClock, (step) => this.withRoom(step));

@@ -1,8 +1,11 @@
 /**
  * Runs commands in containers through Podman's API.
  *
- * A container cannot finish stopping while a command's output is unread, because Podman's monitor process is then
- * blocked and does not reap the command. So a command's connection is closed as soon as its container begins to stop.
+ * Closing a command's connection looks to the command like the regular end of its input, at which a restore commits what
+ * it has got. So the connection of an interrupted command stays open until the command has been ended.
+ *
+ * Its output is discarded meanwhile. While output is unread, Podman's monitor process is blocked and does not reap the
+ * command, and the container cannot finish stopping.
  *
  * @module
  */
@@ -17,26 +20,15 @@ import { containerPath, decodeAnswer, PodmanApi } from "../api/podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS } from "../api/podman_http.ts";
 import { isAttachBroken } from "../engine_error.ts";
 import { copyOutput, upgrade } from "./exec_socket.ts";
-import type { CommandSpec, ContainerExec, OutputSink, RunningCommand } from "./port.ts";
+import hangUpSource from "./hang_up.sh" with { type: "text" };
+import { type CommandSpec, type ContainerExec, HANG_UP_MS, type OutputSink, type RunningCommand } from "./port.ts";
 
 /** A key sequence that nobody types. Podman cannot turn detaching off, and would do it at Ctrl-P Ctrl-Q in any input. */
 const DETACH_KEYS = ["ctrl-^", ..."qzjxkvwqpzfjxgkqvzbwjxyq"].join(",");
-/** The environment variable that marks a command and its children. */
+/** The environment variable that marks a command, so that the hang-up finds it. */
 const MARK_VARIABLE = "FLEET_EXEC_ID";
-/**
- * A script that ends the processes whose environment contains its argument. Podman's API cannot signal a command, and
- * closing the connection only ends its input. The script uses no `grep`, which small images lack.
- */
-const HANG_UP_SCRIPT = `
-for signal in HUP KILL; do
-  for process in /proc/[0-9]*; do
-    while read -r line || [ -n "$line" ]; do
-      case $line in *"$1"*) kill -s $signal "\${process#/proc/}" ;; esac
-      line=
-    done <"$process/environ"
-  done
-  [ $signal = KILL ] || sleep 5
-done`;
+/** Podman's API cannot signal a command, so a script in the container does that. Its comments would clutter `ps`. */
+const HANG_UP_SCRIPT = hangUpSource.replaceAll(/^ *#.*\n/gm, "");
 /** How long Podman may take to record a command's exit after its output has ended, in ms. */
 const EXIT_RECORD_MS = 2_000;
 const EXIT_POLL_MS = 100;
@@ -46,6 +38,8 @@ const STALL_CHECK_MS = 5_000;
 const TAIL_BYTES = 256;
 
 const START = "start the command";
+const END = "end the command";
+const STOPPING = "the container is being stopped";
 const execState = object({ Running: flag, ExitCode: integer(Number.MIN_SAFE_INTEGER) });
 
 function interruption(message: string): FleetError {
@@ -63,7 +57,7 @@ export class PodmanExec implements ContainerExec {
   }
 
   async start(containerId: string, spec: CommandSpec, signal: AbortSignal): Promise<RunningCommand> {
-    if (this.#stopping.has(containerId)) throw interruption("the container is being stopped");
+    if (this.#stopping.has(containerId)) throw interruption(STOPPING);
     const command = new PodmanCommand(this.#socketPath, containerId, spec);
     this.#commands.add(command);
     onAbort(command.detached, () => this.#commands.delete(command));
@@ -76,13 +70,18 @@ export class PodmanExec implements ContainerExec {
     }
   }
 
-  /** Interrupts a container's commands, and refuses new ones until the result is disposed. Call it before a stop. */
-  duringStop(containerId: string): Disposable {
+  /** Ends a container's commands, and refuses new ones until the result is disposed. Await it before a stop. */
+  async duringStop(containerId: string): Promise<Disposable> {
+    const stopped = Promise.withResolvers<void>();
     this.#stopping.add(containerId);
-    for (const command of this.#commands) {
-      if (command.containerId === containerId) command.onContainerEnding("the container is being stopped");
-    }
-    return { [Symbol.dispose]: () => void this.#stopping.delete(containerId) };
+    const commands = [...this.#commands].filter((command) => command.containerId === containerId);
+    await Promise.all(commands.map((command) => command.endBeforeStop(stopped.promise)));
+    return {
+      [Symbol.dispose]: () => {
+        this.#stopping.delete(containerId);
+        stopped.resolve();
+      },
+    };
   }
 }
 
@@ -92,11 +91,16 @@ class PodmanCommand implements RunningCommand {
   readonly #api: PodmanApi;
   readonly #spec: CommandSpec;
   readonly #mark = `${MARK_VARIABLE}=${crypto.randomUUID()}`;
+  /** Aborts when no more input or output may pass. */
+  readonly #interrupting = new AbortController();
   readonly #detaching = new AbortController();
   #socket!: Deno.Conn;
   /** The command's path in Podman's API. */
   #path = "";
   #needsHangUp = false;
+  #hangingUp: Promise<void> | undefined;
+  /** Resolves when the agent has finished stopping the container, if it has begun to. */
+  #containerStopped: Promise<void> | undefined;
   #isWaitingForSink = false;
 
   constructor(socketPath: string, containerId: string, spec: CommandSpec) {
@@ -126,18 +130,18 @@ class PodmanCommand implements RunningCommand {
     signal.throwIfAborted();
     this.#socket = await Deno.connect({ transport: "unix", path: this.#socketPath });
     onAbort(this.detached, () => this.#socket.close());
-    this.detached.throwIfAborted();
+    this.#interrupting.signal.throwIfAborted();
     this.#needsHangUp = true;
     const settings = { Tty, h: terminal?.rows, w: terminal?.columns };
     await untilAborted(upgrade(this.#socket, START, `${this.#path}/start`, settings), this.detached);
   }
 
   async write(bytes: Uint8Array): Promise<void> {
-    await writeAll(this.#socket, bytes).catch(() => {});
+    if (!this.#interrupting.signal.aborted) await writeAll(this.#socket, bytes).catch(() => {});
   }
 
   async endInput(): Promise<void> {
-    await this.#socket.closeWrite().catch(() => {});
+    if (!this.#interrupting.signal.aborted) await this.#socket.closeWrite().catch(() => {});
   }
 
   async resize({ columns, rows }: TerminalSize): Promise<void> {
@@ -151,16 +155,18 @@ class PodmanCommand implements RunningCommand {
 
   async wait(sink: OutputSink): Promise<number> {
     void this.#watchWhileStalled();
+    const { signal: interrupted } = this.#interrupting;
     let stderrTail = "";
     const copying = copyOutput(this.#socket, this.#spec.terminal !== undefined, async (kind, bytes) => {
+      if (interrupted.aborted) return;
       if (kind === "stderr") {
         stderrTail = stderrTail.slice(-TAIL_BYTES) + String.fromCharCode(...bytes.subarray(-TAIL_BYTES));
       }
       this.#isWaitingForSink = true;
-      await sink(kind, bytes);
+      await untilAborted(sink(kind, bytes), interrupted).catch((error) => this.#interrupting.abort(error));
       this.#isWaitingForSink = false;
     });
-    await untilAborted(copying, this.detached);
+    await untilAborted(copying, interrupted);
     const isComplete = await copying;
     const code = isComplete ? await this.#exitCode().catch(() => null) : null;
     if (code === null) throw interruption("Podman closed the connection before the command had ended");
@@ -171,16 +177,23 @@ class PodmanCommand implements RunningCommand {
     return code;
   }
 
-  /** Closes the connection. The command needs no signal, because it ends with its container. */
-  onContainerEnding(why: string): void {
-    this.#needsHangUp = false;
-    this.#detaching.abort(interruption(why));
+  /** Ends the command. If that fails, its input still does not end before the container has stopped. */
+  endBeforeStop(containerStopped: Promise<void>): Promise<void> {
+    this.#containerStopped = containerStopped;
+    return this.#end(STOPPING);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#detaching.abort(interruption("the command was abandoned"));
+    await this.#end("the command was abandoned");
+    await this.#containerStopped;
+    this.#detaching.abort(this.#interrupting.signal.reason);
+  }
+
+  async #end(why: string): Promise<void> {
+    this.#interrupting.abort(interruption(why));
+    if (!this.#needsHangUp) return;
     // The hang-up fails if the container has no shell, or has stopped. Nothing else can be done in either case.
-    if (this.#needsHangUp) await this.#hangUp().catch(() => {});
+    await (this.#hangingUp ??= withDeadline(HANG_UP_MS, END, (signal) => this.#hangUp(signal)).catch(() => {}));
   }
 
   /** Reads the exit code. Returns null if the command still runs, for which Podman reports the code 0. */
@@ -199,7 +212,9 @@ class PodmanCommand implements RunningCommand {
   async #watchWhileStalled(): Promise<void> {
     while (!this.detached.aborted) {
       if (this.#isWaitingForSink && await this.#isContainerExiting()) {
-        return this.onContainerEnding("the container has exited");
+        // The command needs no signal, because it ends with its container.
+        this.#needsHangUp = false;
+        return await this.#end("the container has exited");
       }
       await pause(systemClock, STALL_CHECK_MS, this.detached);
     }
@@ -213,13 +228,17 @@ class PodmanCommand implements RunningCommand {
     return answer !== null && answer.status !== 200;
   }
 
-  async #hangUp(): Promise<void> {
-    const path = await this.#create({ Cmd: ["sh", "-c", HANG_UP_SCRIPT, "sh", this.#mark] });
-    await this.#api.ask({ what: "end the command", method: "POST", path: `${path}/start`, body: { Detach: true } });
+  /** Runs the script that ends the command, and waits for it. If the signal aborts, the script goes on by itself. */
+  async #hangUp(signal: AbortSignal): Promise<void> {
+    const path = await this.#create({ Cmd: ["sh", "-c", HANG_UP_SCRIPT, "sh", this.#mark], AttachStdout: true });
+    using socket = await Deno.connect({ transport: "unix", path: this.#socketPath });
+    const running = upgrade(socket, END, `${path}/start`, {}).then(() => copyOutput(socket, false, async () => {}));
+    await untilAborted(running, signal);
   }
 
-  /** Creates an exec session, and returns its path. */
-  async #create(body: Readonly<Record<string, unknown>>): Promise<string> {
+  /** Creates an exec session as the command's user, and returns its path. */
+  async #create(settings: Readonly<Record<string, unknown>>): Promise<string> {
+    const body = { ...settings, User: this.#spec.user };
     const path = `${containerPath(this.containerId)}/exec`;
     const answer = await this.#api.expect({ what: START, method: "POST", path, body }, [201]);
     const { Id } = decodeAnswer(START, object({ Id: anyString }), answer);

@@ -5,12 +5,18 @@
  */
 import type { ExecRequest, TerminalSize } from "../../../contracts/support/documents.ts";
 
-export type CommandSpec = Pick<ExecRequest, "command" | "stdin" | "terminal">;
+export type CommandSpec = Pick<ExecRequest, "command" | "stdin" | "terminal" | "user">;
+
+/** How long the agent waits for a command that it is ending, in ms. One that ignores SIGHUP takes five seconds. */
+export const HANG_UP_MS = 10_000;
 
 /** Takes a piece of a command's output. The bytes are valid until the promise resolves. */
 export type OutputSink = (kind: "data" | "stderr", bytes: Uint8Array) => Promise<void>;
 
-/** A started command. Disposing of it ends the command, if the container has a shell with which to do that. */
+/**
+ * A started command. Disposing of it ends the command, if the container has a shell with which to do that, and only then
+ * ends its input.
+ */
 export interface RunningCommand extends AsyncDisposable {
   /** Writes input. Input that the command no longer takes is dropped. */
   write(bytes: Uint8Array): Promise<void>;
@@ -26,7 +32,7 @@ export interface RunningCommand extends AsyncDisposable {
 
 export interface ContainerExec {
   /**
-   * Starts a command in a running container, as that container's user.
+   * Starts a command in a running container, by default as that container's user.
    *
    * @throws {FleetError} `E_ENGINE_*`, `E_EXEC_INTERRUPTED`
    */

@@ -5,7 +5,6 @@
  * @module
  */
 import { PERMISSIONS_FILE } from "../../../agent/support/permissions_file.ts";
-import { STREAMS_MAX } from "../../../agent/support/support_service.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { Heartbeat } from "../../../contracts/devices/device.ts";
 import { keySubject } from "../../../contracts/subjects.ts";
@@ -93,7 +92,7 @@ async function measureMemory(device: ProcessDevice, port: number): Promise<Readi
 async function measureHeartbeats(device: ProcessDevice, port: number): Promise<Readings> {
   await using forwarding = await forwardOver(NARROWBAND, device, port);
   const readings: Record<string, number> = {};
-  for (const streams of [STREAMS_MAX, 1]) {
+  for (const streams of [16, 1]) {
     const delaysMs: number[] = [];
     const heartbeats = device.operator.core.connection.subscribe(keySubject(BUCKETS.deviceHeartbeat, DEVICE_ID), {
       callback: (_, message) => void delaysMs.push(Date.now() - Date.parse(message.json<Heartbeat>().at)),

@@ -4,30 +4,38 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { commandExit, decodeBody, type ExecRequest, remoteCommand } from "../../../contracts/support/documents.ts";
-import { errorText } from "../../../contracts/core/errors.ts";
-import { untilAborted } from "../../../lib/async.ts";
-import { writeAll } from "../../../lib/byte_io.ts";
-import { sendAll } from "../../../lib/bus/stream/relay.ts";
-import { type Stream, StreamEnded } from "../../../lib/bus/stream/stream.ts";
+import { containerUser } from "../../../contracts/containers/podman_workload.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { type ExecRequest, remoteCommand } from "../../../contracts/support/documents.ts";
+import { systemClock } from "../../../lib/deadline.ts";
 import { decodeArgument, parseResourceName } from "../../arguments.ts";
+import type { Environment } from "../../connection/settings.ts";
 import type { ExitCode } from "../../errors.ts";
-import { enterRawMode, processStdio, type RawStdio } from "../../render/raw_stdio.ts";
+import { processStdio } from "../../render/raw_stdio.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandRunner } from "../../runner.ts";
 import { parseContainers } from "../device_lookup.ts";
+import { attach } from "./exec_attach.ts";
 import { runSupportSession } from "./support_session.ts";
 
 const HELP = `
 Root on the device must first allow this, with 'install.sh --allow-exec'. fleetctl exits with
-the command's exit code, or with 5 if the command was cut off.
+the command's exit code, or with 5 if the command was cut off. The --user of a NATS
+login goes before 'exec'.
 
 Examples:
   fleetctl exec device-1 web/nginx -- nginx -T  run one command
-  fleetctl exec -it device-1 web/nginx -- sh    open a shell`;
+  fleetctl exec -it device-1 web/nginx -- sh    open a shell
+  fleetctl exec -u 0 device-1 web/nginx -- id   run a command as root`;
 
 type Container = Pick<ExecRequest, "container" | "deployment">;
 type RootCommand = Command & { rawArgs?: string[] };
+
+interface ExecFlags {
+  readonly stdin?: true;
+  readonly tty?: true;
+  readonly user?: string;
+}
 
 export function addExec(root: RootCommand, runner: CommandRunner): void {
   // If `--` is missing, the error must say so, and not blame the `-c` of `psql -c` as an unknown option.
@@ -41,20 +49,49 @@ export function addExec(root: RootCommand, runner: CommandRunner): void {
     .argument("<command...>", "the program and its arguments")
     .option("-i, --stdin", "pass standard input to the command")
     .option("-t, --tty", "give the command a terminal")
+    .option("-u, --user <user>", "run it as this name or number, with an optional :GROUP")
     .addHelpText("after", HELP)
-    .action(async (deviceId: string, target: Container, words: string[], flags: { stdin?: true; tty?: true }) => {
-      const { stdio = processStdio, terminal } = runner.world;
+    .action(async (deviceId: string, target: Container, words: string[], flags: ExecFlags) => {
+      const { environment, signal, stdio = processStdio, terminal } = runner.world;
       const command = parseCommand(root, words);
+      const userText = flags.user ?? takeUserFromLogin(root, environment);
+      const user = userText === undefined ? undefined : decodeArgument(root, () => containerUser(userText, "--user"));
       const { stdin = false, tty = false } = flags;
       // A terminal would echo and alter piped input, and would not pass on its end.
       const isPiped = stdin && !stdio.stdin.isTerminal();
       if (tty && isPiped) await note(terminal, "warning: ignoring --tty, because standard input is not a terminal");
-      const exec: ExecRequest = { ...target, command, stdin, ...tty && !isPiped && { terminal: stdio.size() } };
-      const what = `run the command in ${target.deployment}/${target.container} on ${deviceId}`;
+      const size = tty && !isPiped ? stdio.size() : undefined;
+      const exec: ExecRequest = defined({ ...target, command, stdin, terminal: size, user });
+      const place = `${target.deployment}/${target.container} on ${deviceId}`;
+      const what = `run the command in ${place}`;
+      const local = { place, stdio, terminal, signal, clock: systemClock };
       await runSupportSession(runner, { deviceId, what, request: { exec } }, async (client) => {
-        runner.exitCode = await client.withStream({ exec }, (stream) => attach(stream, exec, stdio)) as ExitCode;
+        runner.exitCode = await client.withStream({ exec }, (stream) => attach(stream, exec, local)) as ExitCode;
       });
     });
+}
+
+/**
+ * Returns the value of a `--user` after `exec`, which Commander has taken for the connection option of that name. It
+ * stays the login's if `--password-file` follows `exec` too, or if the password would otherwise have no user.
+ */
+function takeUserFromLogin(root: RootCommand, environment: Environment): string | undefined {
+  const { rawArgs = [] } = root;
+  const before = rawArgs.slice(0, rawArgs.indexOf("exec"));
+  const after = rawArgs.slice(before.length, rawArgs.indexOf("--"));
+  const user = optionValue(after, "--user");
+  if (user === undefined || optionValue(after, "--password-file") !== undefined) return undefined;
+  const login = optionValue(before, "--user");
+  const hasPassword = Boolean(root.opts().passwordFile ?? environment("FLEETCTL_PASSWORD_FILE"));
+  if (hasPassword && !login && !environment("FLEETCTL_USER")) return undefined;
+  root.setOptionValue("user", login);
+  return user;
+}
+
+/** The last value that some words of a command line give to a long option. */
+function optionValue(words: readonly string[], option: string): string | undefined {
+  const split = words.flatMap((word) => word.startsWith(`${option}=`) ? [option, word.slice(option.length + 1)] : word);
+  return split.includes(option) ? split[split.lastIndexOf(option) + 1] : undefined;
 }
 
 function parseContainer(root: Command, text: string): Container {
@@ -67,25 +104,4 @@ function parseContainer(root: Command, text: string): Container {
 function parseCommand(root: RootCommand, words: string[]): string[] {
   if (root.rawArgs?.at(-words.length - 1) !== "--") root.error("put -- between the container and the command");
   return decodeArgument(root, () => remoteCommand(words, "command"));
-}
-
-/** Joins the standard streams to the remote command, and returns its exit code. */
-async function attach(stream: Stream, { stdin, terminal }: ExecRequest, stdio: RawStdio): Promise<number> {
-  using _rawMode = terminal && stdin ? enterRawMode(stdio) : null;
-  using _resizing = terminal && stdio.onResize(() => stream.post("resize", stdio.size()));
-  if (stdin) {
-    sendAll(stdio.stdin, stream).catch((error) => stream.close("Failed", `standard input: ${errorText(error)}`));
-  }
-  while (true) {
-    const { body, kind } = await stream.read();
-    if (kind === "exit") return decodeBody(commandExit, body).code;
-    const output = kind === "stderr" ? stdio.stderr : stdio.stdout;
-    await untilAborted(writeAll(output, body).catch(throwOutputError), stream.ended);
-  }
-}
-
-function throwOutputError(error: unknown): never {
-  // A reader such as `head` has closed the pipe, which ends the program without a message.
-  if (error instanceof Deno.errors.BrokenPipe) throw error;
-  throw new StreamEnded("Failed", `this machine cannot write the output: ${errorText(error)}`);
 }

@@ -52,6 +52,11 @@ export class Stream implements Disposable {
     return this.#ending.signal;
   }
 
+  /** The time since the peer's last frame. A peer that is connected sends one every {@link STREAM_TICK_MS}. */
+  get silenceMs(): number {
+    return this.#machine.silenceMs(this.#clock.monotonicMs());
+  }
+
   /** Waits for the peer's next message. */
   async read(): Promise<Message> {
     while (true) {

@@ -64,8 +64,13 @@ export class StreamMachine {
     return this.isWritable && this.#outgoing.consumed === this.#outgoing.sent;
   }
 
+  /** The time since the peer's last frame. */
+  silenceMs(nowMs: number): number {
+    return nowMs - this.#heardAtMs;
+  }
+
   isPeerLost(nowMs: number): boolean {
-    return nowMs - this.#heardAtMs >= STREAM_SILENCE_MS;
+    return this.silenceMs(nowMs) >= STREAM_SILENCE_MS;
   }
 
   /** The size to which a writer should cut its next piece of data. */

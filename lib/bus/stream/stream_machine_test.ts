@@ -113,12 +113,12 @@ function shareLink(streams: number, bytesPerMs: number, staggerMs: number) {
   return { longestDelayMs, share: deliveredBytes / 60_000 / bytesPerMs };
 }
 
-Deno.test("up to 16 streams keep a heartbeat waiting for at most five seconds on a link of 64 kbit/s", () => {
-  for (const streams of [1, 6, 16]) {
+Deno.test("on a link of 64 kbit/s, a heartbeat waits at most 5 s behind 16 streams, and 8 s behind 38", () => {
+  for (const streams of [1, 6, 16, 38]) {
     for (const staggerMs of [0, 300, 2_000]) {
       const { longestDelayMs, share } = shareLink(streams, 8, staggerMs);
-      assertLessOrEqual(longestDelayMs, 5_000);
-      assertGreater(share, 0.7);
+      assertLessOrEqual(longestDelayMs, streams <= 16 ? 5_000 : 8_000);
+      assertGreater(share, streams <= 16 ? 0.7 : 0.5);
     }
   }
 });

@@ -2,13 +2,19 @@
 import { Buffer } from "node:buffer";
 import { randomBytes } from "node:crypto";
 import { assert, assertEquals, assertMatch, assertRejects, unreachable } from "@std/assert";
-import { MONITOR_MINUTES, RECENT_COMMANDS_MAX, STREAMS_MAX } from "../../../agent/support/support_service.ts";
+import {
+  FORWARDS_MAX,
+  MONITOR_MINUTES,
+  RECENT_COMMANDS_MAX,
+  STREAMS_MAX,
+} from "../../../agent/support/support_service.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { keySubject, READ_ONLY_USER, streamName, streamRoutes, supportSubject } from "../../../contracts/subjects.ts";
-import { STREAM_SILENCE_MS } from "../../../contracts/support/frames.ts";
+import { STREAM_SILENCE_MS, STREAM_TICK_MS } from "../../../contracts/support/frames.ts";
 import { DeviceRequests } from "../../../fleet/requests/device_requests.ts";
 import { SupportClient } from "../../../fleetctl/connection/support_client.ts";
 import { aborted, forEachConcurrently } from "../../../lib/async.ts";
+import type { BusBounds } from "../../../lib/bus/nats_settings.ts";
 import { readToEnd, writeAll } from "../../../lib/byte_io.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { refusalFrame, Stream } from "../../../lib/bus/stream/stream.ts";
@@ -19,7 +25,7 @@ import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** A device with an echo server on an allowed port. Its clock stands still, so no timer hides a missing frame. */
-async function startEchoDevice(stack: AsyncDisposableStack) {
+async function startEchoDevice(stack: AsyncDisposableStack, bounds: Partial<BusBounds> = {}) {
   const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const echoes: Promise<void>[] = [];
   const echo = async (accepted: Deno.Conn) => {
@@ -33,7 +39,7 @@ async function startEchoDevice(stack: AsyncDisposableStack) {
   stack.defer(async () => void await Promise.all([accepting, ...echoes]));
   stack.use(listener);
   const clock = new FakeClock();
-  const device = await startSupportDevice(stack, null, clock);
+  const device = await startSupportDevice(stack, null, { bounds, clock });
   const { port } = listener.addr;
   await device.writePermissions(`\ufeff{"ports": [${port}]}\r\n`);
   const request = (token: string) =>
@@ -100,7 +106,8 @@ Deno.test("exec and port-forward say in one line why they cannot work", async ()
   await fails("exec d web -- ls", 2, /such as web\/nginx/);
   await fails("exec d web/app ls -t", 2, /put -- between/);
   await fails("exec d web/app psql -c select", 2, /put -- between/);
-  await fails("exec -u root d web/app -- ls", 2, /unknown option '-u'/);
+  await fails("exec -w /tmp d web/app -- ls", 2, /unknown option '-w'/);
+  await fails("exec --user a:b:c d web/app -- ls", 2, /--user: .*user:group/);
   await fails(`exec d web/app -- ${"x".repeat(16_384)}`, 2, /at most 16384/);
   for (const ports of ["0", "65536", "65536:1", "1:", "a"]) await fails(`port-forward d ${ports}`, 2, /1 to 65535/);
   await fails(`port-forward d ${port}`, 1, /to take any free port/);
@@ -147,10 +154,15 @@ Deno.test("a device bounds its streams", async (t) => {
     await Promise.all(echoes);
   });
   await t.step("one stream too many is refused, and all end when root withdraws the permission", async () => {
-    const streams = await Promise.all(Array.from({ length: STREAMS_MAX }, () => open()));
+    await writePermissions(`{"exec": true, "ports": [${port}]}`);
+    const streams = await Promise.all(Array.from({ length: FORWARDS_MAX }, () => open()));
+    await assertRejects(() => open(), Error, "32 forwarded connections, which is its limit");
+    // A command still gets as far as the search for its container.
+    assertEquals(await fleetctl(["exec", "d", "web/app", "--", "ls"]).exited, 3);
+    for (let count = FORWARDS_MAX; count < STREAMS_MAX; count++) request(crypto.randomUUID());
     const { exited, terminal } = fleetctl(["port-forward", "d", `:${port}`]);
     assertEquals(await exited, 4);
-    assertMatch(terminal.stderr, /its limit/);
+    assertMatch(terminal.stderr, /38 open commands and connections, which is its limit/);
     await writePermissions("{}");
     await service.enforcePermissions();
     for (const stream of streams) await assertEnds(stream, /does not allow/);
@@ -164,11 +176,30 @@ Deno.test("a device bounds its streams", async (t) => {
   });
 });
 
+Deno.test("a stream makes a metered device notice soon that its connection has died silently", async () => {
+  await using stack = new AsyncDisposableStack();
+  const pingIntervalMs = 1_000;
+  const { bus, clock, link, open } = await startEchoDevice(stack, { pingIntervalMs });
+  bus.setMetered(true);
+  const stream = await open();
+  const statuses: string[] = [];
+  stack.defer(bus.onStatus(({ kind }) => statuses.push(kind)));
+  // At rest, the device would now stay silent for more than seven ping intervals.
+  {
+    using _ = link.fallSilent();
+    await clock.advance(STREAM_TICK_MS);
+    await waitUntil("the device to drop its connection", () => statuses.includes("disconnected"), 7 * pingIntervalMs);
+  }
+  link.cut();
+  await waitUntil("a new connection", () => bus.connected);
+  await assertEchoes(stream);
+});
+
 Deno.test("a device refuses commands while Podman still keeps the monitors of too many", async () => {
   await using stack = new AsyncDisposableStack();
   const clock = new FakeClock();
   const noContainers = { own: { open: async () => null }, exec: { start: () => unreachable() } };
-  const { admin, writePermissions } = await startSupportDevice(stack, noContainers, clock);
+  const { admin, writePermissions } = await startSupportDevice(stack, noContainers, { clock });
   await writePermissions('{"exec": true}');
   const client = new SupportClient(admin.core, { deviceId: "d", what: "run it", timeoutMs: 30_000 });
   const exec = { deployment: "web", container: "app", command: ["true"], stdin: false };

@@ -30,7 +30,10 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
   const commands = new PodmanExec(socket);
   const engine = new PodmanEngine(socket, { commands });
   const own = new PodmanOutput({ socket, deviceId: "d", fileSystem: osFileSystem });
-  const { fleetctl, writePermissions } = await startSupportDevice(stack, { own, exec: commands });
+  const { fleetctl, passwordFile, service, stopAgent, writePermissions } = await startSupportDevice(stack, {
+    own,
+    exec: commands,
+  });
   await writePermissions('{"exec": true}');
   const start = (script: string, flags: string[] = [], stdio?: MemoryStdio) =>
     fleetctl(["exec", ...flags, "d", "web/app", "--", "sh", "-c", script], stdio);
@@ -44,6 +47,26 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     await waitUntil("output", () => running.stdio.stdout.bytes.length > 0);
     return running;
   };
+  const inside = async (script: string) => (await podman.podman("exec", id, "sh", "-c", script)).stdout;
+  // Process 1 reaps nothing, so the list also shows every process that it has ever adopted.
+  const leftovers = async () =>
+    (await inside("exec busybox ps -o pid,ppid,args")).split("\n").slice(2, -2).map((line) => line.trim());
+  const untilOnlyLeft = (...jobs: string[]) =>
+    waitUntil("the command's end", async () => (await leftovers()).length === jobs.length, 30_000, 200).catch(
+      async () => assertEquals(await leftovers(), jobs),
+    );
+  /** Starts a command whose input stays open. It leaves `/tmp/committed` behind if it sees that input end. */
+  const startRestore = async (flags: string[] = []) => {
+    const stdio = new MemoryStdio();
+    stdio.stdin.read = () => new Promise(() => {});
+    const restore = `(trap "" HUP; echo started; while read -r row; do :; done; : >/tmp/committed)`;
+    const running = start(`cat | ${restore}`, ["-i", ...flags], stdio);
+    await waitUntil("the restore", () => stdio.stdout.bytes.length > 0);
+    return running;
+  };
+  const assertNotCommitted = async () => assertEquals(await inside("test -e /tmp/committed || echo no"), "no\n");
+
+  await inside("busybox ln -s busybox /bin/gzip; busybox chmod 1777 /tmp");
 
   await t.step("keeps output and errors apart, and exits with the command's code", async () => {
     assertEquals(await run("echo é; cat; echo no >&2; exit 42"), { code: 42, out: "é\n", err: "no\n" });
@@ -61,7 +84,7 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     const input = new MemoryStdio(new Uint8Array(5_000_000));
     const { code, err, out } = await run("busybox head -c 1000000 /dev/zero", ["-i"], input);
     if (code === 0) assertEquals(out.length, 1_000_000);
-    else assertMatch(err, /left input unread/);
+    else assertMatch(err, /was cut off: (.* left input unread|Podman closed the connection)/);
   });
   await t.step("says that this machine's disk is full, and restores the terminal", async () => {
     const stdio = new MemoryStdio();
@@ -78,11 +101,52 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     await podman.podman("create", "--name=web.foreign", image, "true");
     assertEquals(await fleetctl(["exec", "d", "web/foreign", "--", "true"]).exited, 3);
   });
-  await t.step("ends the command and its children when the client has gone", async () => {
-    const { exited, interrupt } = await untilOutput("sleep 777 & echo started; wait");
-    interrupt();
-    assertEquals(await exited, 130);
-    await waitUntil("the command's end", async () => !(await run("busybox ps")).out.includes("sleep 777"));
+  await t.step("runs the command as another user, and tells that user from the login's", async () => {
+    const identity = "echo $(busybox id -u):$(busybox id -g)";
+    for (const flags of [["--user", "7:8"], ["--user=7:8"], ["-u", "7:8"]]) {
+      assertEquals(await run(identity, flags), { code: 0, out: "7:8\n", err: "" });
+    }
+    assertEquals((await run(identity, ["--user", "admin", "--password-file", passwordFile])).out, "0:0\n");
+    assertMatch((await run("true", ["--user", "missing"])).err, /unable to find user missing/);
+  });
+  for (
+    const script of [
+      "sleep 777 & echo started; wait",
+      "(sleep 777; sleep 778) | (echo started; cat; sleep 779); : >/tmp/committed",
+      "echo started; while :; do sleep 777; done",
+      "busybox head -c 3000000 /dev/urandom >/tmp/file; busybox tar -czf - -C /tmp file; true",
+    ]
+  ) {
+    await t.step(`leaves process 1 nothing to adopt when the client of '${script}' has gone`, async () => {
+      const { exited, interrupt, terminal } = await untilOutput(script, true);
+      interrupt();
+      assertEquals(await exited, 130);
+      assertMatch(terminal.stderr, /The command in web\/app on d was cut off: fleetctl was interrupted/);
+      await untilOnlyLeft();
+      await assertNotCommitted();
+    });
+  }
+  await t.step("ends another user's pipeline before its input when root withdraws the permission", async () => {
+    const { exited, terminal } = await startRestore(["--user", "7"]);
+    await writePermissions("{}");
+    await service.enforcePermissions();
+    await writePermissions('{"exec": true}');
+    assertEquals(await exited, 5);
+    assertMatch(terminal.stderr, /was cut off: the device does not allow it/);
+    await untilOnlyLeft();
+    await assertNotCommitted();
+  });
+  await t.step("leaves alone the jobs that have detached themselves", async () => {
+    // The second job does what nohup does, which Debian's BusyBox lacks.
+    const jobs = `busybox setsid /bin/sleep 701 & (trap "" HUP; exec /bin/sleep 702) & (/bin/sleep 703 &)`;
+    const running = await untilOutput(`${jobs}; echo started; /bin/sleep 777; true`);
+    const sleeps = async () =>
+      (await leftovers()).flatMap((line) => /^\d+ +\d+ +\/bin\/sleep (\d+)$/.exec(line)?.[1] ?? []);
+    await waitUntil("all jobs", async () => (await sleeps()).length === 4);
+    running.interrupt();
+    await running.exited;
+    await untilOnlyLeft("701", "702", "703");
+    assertEquals((await sleeps()).sort(), ["701", "702", "703"]);
   });
   await t.step("does not exit with 0 when Podman's service restarts", async () => {
     const { exited } = await untilOutput("echo started; sleep 600");
@@ -102,13 +166,30 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     assertEquals(await exited, 5);
     assertMatch((await run("true")).err, /the container is not running/);
   });
-  await t.step("lets the agent stop and remove the container although the reader has stalled", async () => {
+  await t.step("ends no input when the agent stops a container, even one without a shell", async () => {
     await engine.start(id);
+    const { exited, terminal } = await startRestore();
+    await inside("busybox rm /bin/sh");
+    await engine.stop(id, true);
+    assertEquals(await exited, 5);
+    assertMatch(terminal.stderr, /was cut off: the container is being stopped/);
+    await engine.start(id);
+    await podman.podman("exec", id, "busybox", "ln", "-s", "busybox", "/bin/sh");
+    await assertNotCommitted();
+  });
+  await t.step("lets the agent stop the container although the reader has stalled", async () => {
     const { exited, terminal } = await untilOutput("busybox yes", true);
     await run("true");
     await engine.stop(id, true);
-    await engine.remove(id);
     assertEquals(await exited, 5);
     assertMatch(terminal.stderr, /the container is being stopped/);
+  });
+  await t.step("has ended a command before its input by the time that the agent has stopped", async () => {
+    await engine.start(id);
+    const { exited } = await startRestore();
+    await stopAgent();
+    assertEquals(await leftovers(), []);
+    await assertNotCommitted();
+    assertEquals(await exited, 5);
   });
 });
