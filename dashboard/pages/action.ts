@@ -8,6 +8,8 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
 import { readSkippedVersion } from "../../fleet/history/served_versions.ts";
+import { familiarName } from "../../fleet/devices/familiar_names.ts";
+import { withDetail } from "../../fleet/display/format.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";
 import type { ResourceOf, StagedResource } from "../../fleet/ports/resource_store.ts";
@@ -17,15 +19,17 @@ import {
   commandLine,
   formProblem,
   isRemovalPending,
+  RESTART,
   type RunCommand,
   shellText,
   START_RUN,
   UNDO_GENERATION,
 } from "../model/actions.ts";
+import { inFormTerms } from "../model/form_terms.ts";
 import type { Visit } from "../model/visit.ts";
 import { copyable, lines } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
-import { h, KIND_PATHS, type MarkupContent, resourcePath, verbatim } from "../parts/markup.ts";
+import { h, KIND_PATHS, logsPath, type MarkupContent, resourcePath, verbatim } from "../parts/markup.ts";
 
 interface ActionRequest {
   readonly action: Action;
@@ -58,7 +62,8 @@ export async function actionPage(
   if (resource === null) return { ...messagePage(404, "Not found", `${target?.name} does not exist.`), isStatic: true };
   const form = posted ?? new URLSearchParams();
   const line = (...flags: string[]) => commandLine(action, target?.name, form, noDryRun ? [] : flags);
-  const what = target ? `${verb} ${KINDS[target.kind].singular} ${target.name}` : label;
+  const restart = action === RESTART && resource?.kind === "Device" ? restartParts(resource, form) : undefined;
+  const what = restart?.what ?? (target ? `${verb} ${KINDS[target.kind].singular} ${target.name}` : label);
   const origin = action === START_RUN ? "/runs" : "/";
   const back = target ? resourcePath(target.kind, target.name) : origin;
   const output = (text: string) => text !== "" && lines(text.trimEnd().split("\n"));
@@ -67,8 +72,9 @@ export async function actionPage(
       <button class="button ${style}">${text}</button><a class="button" href="${back}">Cancel</a></p></form>`;
   const typed = fields.filter(({ chosen }) => !chosen);
   const inputForm = typed.length > 0 && submit("Preview", "primary", typed.map((field) => input(field, form)));
+  const afterFailure = restart?.afterFailure ?? (inputForm || h`<a class="button" href="${back}">Back</a>`);
   const failure = (text: string) =>
-    dialog(422, "That did not work", what, output(text), inputForm || h`<a class="button" href="${back}">Back</a>`);
+    dialog(422, "That did not work", what, output(inFormTerms(text, typed)), afterFailure);
 
   if (inputForm && posted === undefined) return dialog(200, what, effect, inputForm);
   const problem = formProblem(action, form);
@@ -123,6 +129,25 @@ async function undoChoices({ live }: Visit, resource: StagedResource, back: stri
   return h`<form method="post"><p class="controls">
     ${choice(skipped.generation, "the newer one")}${choice(lastGood.generation, "the stable one")}
     <a class="button" href="${back}">Cancel</a></p></form>`;
+}
+
+/**
+ * Returns what the pages of a restart say once its container is known. A help desk knows a device by its host name and
+ * site, and its next step after a failure is the log.
+ */
+function restartParts(
+  device: Device,
+  form: URLSearchParams,
+): { what: string; afterFailure: MarkupContent } | undefined {
+  const container = form.get("operand")?.trim();
+  if (!container) return undefined;
+  const { name } = device.metadata;
+  const logs = logsPath(name, container.includes("/") ? { container } : {});
+  return {
+    what: `Restart ${container} on ${withDetail(`device ${name}`, familiarName(device))}`,
+    afterFailure: h`<p class="controls"><a class="button primary" href="${logs}">Show logs</a>
+      <a class="button" href="${resourcePath("Device", name)}">Back</a></p>`,
+  };
 }
 
 /** The devices in the dashboard's cache, unless the cache is incomplete or out of date. */

@@ -8,6 +8,7 @@ import { HOST_LOGS } from "../../contracts/containers/logs.ts";
 import { containersOf } from "../../fleet/devices/containers.ts";
 import { printableLogLine } from "../../lib/printable.ts";
 import { type ActionField, commandLine, type RunCommand, shellText } from "../model/actions.ts";
+import { inFormTerms } from "../model/form_terms.ts";
 import type { Visit } from "../model/visit.ts";
 import { copyable } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
@@ -31,6 +32,8 @@ const LOGS = {
   options: ["--timestamps"],
   fields: [{ name: "operand", label: "Container" }, { name: "host", label: "Host" }, ...LIMITS],
 };
+
+const OPTIONS = [...LOGS.fields, { name: "previous", label: "Previous" }];
 
 export async function logsPage(visit: Visit, name: string, run: RunCommand): Promise<Page> {
   const device = visit.live.view.devices.get(name) ?? await visit.readStoredResource("Device", name);
@@ -71,7 +74,9 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
       <nav class="counts tabs" aria-label="Logs">${tabs}</nav>
       <form class="filter">${inputs}<button class="button primary">Read again</button></form>
       ${
-    notes.split("\n").map((note) => note && h`<p class="banner">${formatTimes(note.replace(/^fleetctl: /, ""))}</p>`)
+    inFormTerms(notes, OPTIONS).split("\n").map((note) =>
+      note && h`<p class="banner">${formatTimes(note.replace(/^fleetctl: /, ""))}</p>`
+    )
   }
       ${(ok || output !== "") && logLines(output)}
       <p>${copyable(shellText(command.argv))}</p>

@@ -123,7 +123,7 @@ function renderBlocks(
   return blocks.map((block): MarkupContent => {
     if ("counts" in block) return undefined;
     if ("rows" in block) return table(label, block.columns, block.rows, undefined, controlsOf);
-    if ("lines" in block) return block.lines.length > 0 && lines(block.lines);
+    if ("lines" in block) return block.lines.length > 0 && lines(block.onPage ?? block.lines);
     if ("fields" in block) {
       const fields = block.fields.filter(([, value]) => value !== undefined);
       return fields.length > 0 &&

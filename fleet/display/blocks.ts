@@ -73,7 +73,8 @@ export type Block =
   | { readonly fields: readonly Field[] }
   | { readonly columns: readonly Column<readonly CellValue[]>[]; readonly rows: readonly (readonly CellValue[])[] }
   | { readonly counts: readonly Count[] }
-  | { readonly lines: readonly string[] }
+  // The dashboard shows `onPage` instead, if `lines` names an option that only a command has.
+  | { readonly lines: readonly string[]; readonly onPage?: readonly string[] }
   | { readonly title: string; readonly hint?: string; readonly blocks: readonly Block[] };
 
 /** A problem, and how to fix it. */
@@ -114,7 +115,8 @@ export function section(title: string, ...blocks: Block[]): Block {
 /** The line below a table that lists only the first `listedMax` rows. It is empty if the table has them all. */
 export function unlistedBlock(rows: readonly unknown[], listedMax: number): Block {
   const hidden = rows.length - listedMax;
-  return { lines: hidden > 0 ? [`and ${hidden} more; -o json lists them all`] : [] };
+  if (hidden <= 0) return { lines: [] };
+  return { lines: [`and ${hidden} more; -o json lists them all`], onPage: [`and ${hidden} more`] };
 }
 
 export function tableBlock<Row>(rows: readonly Row[], all: readonly Column<Row>[]): Block {

@@ -21,6 +21,9 @@ import { sameJson } from "../resources/same_json.ts";
 import { fitsHistory } from "./changes.ts";
 import { authorText, LISTED_MAX } from "./restarts.ts";
 
+/** The actions of `fleetctl exec` and `port-forward`. */
+const SESSION_ACTIONS = ["Exec", "PortForward"];
+
 /** The parts of a device that people change. */
 export type DeviceSettings = Pick<Device, "metadata" | "spec">;
 
@@ -114,17 +117,48 @@ export function entriesOf(deviceId: string, records: readonly DeviceRecord[]): D
   return entries.reverse().sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
 }
 
+/** Entries that take one row of the shown history, newest first. */
+type HistoryRow = [DeviceHistoryEntry, ...DeviceHistoryEntry[]];
+
+/**
+ * Gives one row to each person's repeated commands, and one to their forwarded ports, which would otherwise push all
+ * changes out of sight. No row reaches across a change, so the rows still show who was there before and after it.
+ */
+function historyRows(entries: readonly DeviceHistoryEntry[]): HistoryRow[] {
+  const rows: HistoryRow[] = [];
+  const open = new Map<string, HistoryRow>();
+  for (const entry of entries) {
+    if (!SESSION_ACTIONS.includes(entry.action)) open.clear();
+    const key = `${entry.action} ${authorText(entry.author)}`;
+    const row = open.get(key);
+    if (row !== undefined) {
+      row.push(entry);
+      continue;
+    }
+    const first: HistoryRow = [entry];
+    open.set(key, first);
+    rows.push(first);
+  }
+  return rows;
+}
+
+function rowDetail(row: HistoryRow): string | undefined {
+  const details = joined([...new Set(row.map(({ detail }) => detail))]);
+  return row.length === 1 ? details : joined([details, `${row.length} times since ${row.at(-1)?.at}`], "; ");
+}
+
 /**
  * Builds the section of a device's description that says who did what.
  *
  * @param entries Newest first
  */
 export function deviceHistorySection(entries: readonly DeviceHistoryEntry[], nowMs: number): Block {
-  const table = tableBlock(entries.slice(0, LISTED_MAX), [
-    { title: "AT", cell: ({ at }) => instantWithAge(at, nowMs) },
-    { title: "BY", cuttable: true, cell: ({ author }) => authorText(author) },
-    { title: "ACTION", cell: ({ action }) => action },
-    { title: "DETAIL", cuttable: true, cell: ({ detail }) => detail },
+  const rows = historyRows(entries);
+  const table = tableBlock(rows.slice(0, LISTED_MAX), [
+    { title: "AT", cell: ([{ at }]) => instantWithAge(at, nowMs) },
+    { title: "BY", cuttable: true, cell: ([{ author }]) => authorText(author) },
+    { title: "ACTION", cell: ([{ action }]) => action },
+    { title: "DETAIL", cuttable: true, cell: rowDetail },
   ]);
-  return section("History", table, unlistedBlock(entries, LISTED_MAX));
+  return section("History", table, unlistedBlock(rows, LISTED_MAX));
 }

@@ -6,7 +6,7 @@
 import { decodeBytes } from "../../contracts/core/codec.ts";
 import { LOG_ANSWER_MAX_BYTES, type LogAnswer, logAnswer, type LogRequest } from "../../contracts/containers/logs.ts";
 import { logsSubject } from "../../contracts/subjects.ts";
-import { type DeviceLink, DeviceRequests } from "./device_requests.ts";
+import { type DeviceLink, DeviceRequests, isHelpDesk } from "./device_requests.ts";
 
 function requestsTo(link: DeviceLink, device: string): DeviceRequests {
   return new DeviceRequests(link, device, `read the logs of ${device}`);
@@ -45,7 +45,7 @@ export async function askForLogs(
   id: string = crypto.randomUUID(),
 ): Promise<LogAnswer> {
   const requests = requestsTo(link, device);
-  const ifSilent = "it is offline, or its link is slow: lower --tail or raise --timeout";
+  const ifSilent = `it is offline, or its link is slow: lower --tail${isHelpDesk(link) ? "" : " or raise --timeout"}`;
   const bytes = await requests.send({ subject: logsSubject(device), body: request, id, timeoutMs, ifSilent });
   if (bytes === null) throw requests.error("E_DEVICE_OFFLINE", "it is offline");
   const { refusal, ...answer } = decodeBytes(logAnswer, bytes, LOG_ANSWER_MAX_BYTES);

@@ -32,9 +32,14 @@ export interface RequestOutput {
   note(line: string): Promise<void>;
 }
 
+/** Whether a link is a help desk's, whose staff cannot follow advice that needs `fleetctl`. */
+export function isHelpDesk(link: DeviceLink): link is HelpDeskLink {
+  return "sender" in link;
+}
+
 /** Returns the connection that sends a link's requests. */
 export function senderOf(link: DeviceLink): BusCore {
-  return "sender" in link ? link.sender : link;
+  return isHelpDesk(link) ? link.sender : link;
 }
 
 interface DeviceRequest {
@@ -61,7 +66,7 @@ export class DeviceRequests {
    */
   constructor(link: DeviceLink, device: string, what: string) {
     this.#core = senderOf(link);
-    this.#helpDesk = "sender" in link ? link : undefined;
+    this.#helpDesk = isHelpDesk(link) ? link : undefined;
     this.#reader = this.#helpDesk?.reader ?? this.#core;
     this.#device = device;
     this.#what = what;

@@ -23,7 +23,7 @@ import { restartTargetText } from "../history/restarts.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { type DeviceLink, DeviceRequests, type RequestOutput, senderOf } from "./device_requests.ts";
+import { type DeviceLink, DeviceRequests, isHelpDesk, type RequestOutput, senderOf } from "./device_requests.ts";
 
 /** How long a device may need to create containers again, and to see whether they stay up, in ms. */
 const START_WAIT_MS = 30_000;
@@ -71,6 +71,7 @@ export async function requestRestart(
   // Record the restart before sending the request, so that the history has it even after Ctrl-C or a lost connection.
   await record("Unanswered");
   const expiresAt = new Date(await requests.brokerNowMs() + RESTART_BEGINS_WITHIN_MS).toISOString();
+  const whereToLook = isHelpDesk(link) ? "see the device's page" : shell`fleetctl describe device ${deviceId}`;
   const bytes = await output.withProgress(`restarting ${what}`, () =>
     requests.send({
       subject: restartSubject(deviceId),
@@ -78,7 +79,7 @@ export async function requestRestart(
       // Viewers can read the record, so its id must not give away the reply subject.
       id: crypto.randomUUID(),
       timeoutMs: RESTART_WAIT_MS + timeoutMs,
-      ifSilent: `it will not begin now, but may have done so: ${shell`fleetctl describe device ${deviceId}`}`,
+      ifSilent: `it will not begin now, but may have done so: ${whereToLook}`,
     }));
   if (bytes === null) {
     const message = "it is offline, or its agent is still starting";
@@ -97,7 +98,7 @@ export async function requestRestart(
   ];
   await output.out(lines.join(""));
   if (problem === undefined) return;
-  const advice = problem.reason === "Exited" ? `; ${adviceAfterExit(deviceId, target)}` : "";
+  const advice = problem.reason === "Exited" && !isHelpDesk(link) ? `; ${adviceAfterExit(deviceId, target)}` : "";
   throw requests.error(PROBLEM_CODES[problem.reason], problem.message + advice);
 }
 

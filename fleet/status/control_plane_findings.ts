@@ -78,7 +78,7 @@ function wrongStoreFinding(stores: NonNullable<ControlPlane["wrongStore"]>): Fin
     urgent: true,
     subject: "fleet",
     what: `This report is not about the fleet: ${wrongStoreText(stores)}`,
-    why: ["--namespace, FLEETCTL_NAMESPACE or the configuration file selects the store"],
+    why: ["fleetctl's --namespace, FLEETCTL_NAMESPACE or the configuration file selects the store"],
     since: undefined,
     next: "The fleet's problems go unseen here, and changes made here reach no device",
     command: namespace === undefined

@@ -257,7 +257,7 @@ export function taskAdvice({ metadata, spec, status }: TaskRun, leftOut: readonl
     case "CanaryTimedOut":
       return advise(`A canary missed the deadline, so the remaining devices were not ${words.done}`, [
         commandStep("see whether it was slow or never answered", list("failed")),
-        ...retrySteps("start a new task, with a longer --deadline if it was slow"),
+        ...retrySteps("start a new task, with a longer deadline if it was slow"),
       ]);
     case "DevicesFailed":
       return advise(`The ${words.noun} failed on ${counted(status.failed, "device")}`, [

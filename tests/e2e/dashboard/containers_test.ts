@@ -104,10 +104,11 @@ browserTest("a device's page", async (page, t) => {
   const bus = await plane.connectDevice(ID);
   const restarted: (string | undefined)[] = [];
   let mayAnswer = Promise.resolve();
+  let outcome: Omit<RestartAnswer, "schema" | "waiting"> = { restarted: ["app"] };
   async function restart({ container }: RestartTarget): Promise<RestartAnswer> {
     restarted.push(container);
     await mayAnswer;
-    return { schema: 1, restarted: ["app"], waiting: [] };
+    return { schema: 1, waiting: [], ...outcome };
   }
   const ending = new AbortController();
   const serving = Promise.all([
@@ -142,7 +143,7 @@ browserTest("a device's page", async (page, t) => {
     await sees(page, "#logs", "No lines.", "--since=2d --until=1d --tail=1");
     await page.getByLabel("Last lines").fill("--follow");
     await click("Read again");
-    await sees(page, "#logs .banner", "Expected a number");
+    await sees(page, "#logs .banner", /^"Last lines" '--follow' is invalid. Expected a number/);
     assertEquals((await open(`/devices/${ID}/logs?container=--follow`))?.status(), 422);
   });
 
@@ -289,5 +290,20 @@ browserTest("a device's page", async (page, t) => {
     await page.goto(`${desk.url}/devices/${ID}`);
     await sees(page, "main", "timetable/app", "lacks the login proxy's secret");
     assertEquals(await page.locator(BUTTONS).count(), 0);
+  });
+
+  await t.step("tells a help desk what it restarts and where, and leads from a failure to the logs", async () => {
+    outcome = { restarted: [], problem: { reason: "Exited", message: "app exited with 1" } };
+    await page.goto(`${root}/devices/${ID}`);
+    await click("Restart timetable/app");
+    await sees(page, "h1", new RegExp(`^Restart timetable/app on device ${ID} \\(\\S+ in \\S+\\)\\?$`));
+    await click("Yes, restart");
+    await sees(page, ".dialog", "That did not work", "app exited with 1");
+    assertEquals(await page.locator(".dialog input, .dialog :text('--recreate')").count(), 0);
+    await assertAccessible(page);
+    await click("Show logs");
+    await sees(page, ".log", "sale 149");
+    await page.goto(`${root}/devices/${ID}/logs?since=1h&until=2h`);
+    await sees(page, "#logs .banner", '"Since" must be earlier than "Until"');
   });
 });
