@@ -5,77 +5,24 @@
  */
 import { assertEquals, assertGreater, assertMatch, assertNotMatch, assertStringIncludes } from "@std/assert";
 import { buildLabProgram } from "../../../testing/builds/lab_program.ts";
-import { type Child, startChild } from "../../../testing/child_process.ts";
 import { type Link, type SlowLink, startSlowLink } from "../../../testing/servers/slow_link.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
-import { type Fleetctl, withOperator } from "../lab_operator.ts";
+import { type Fleetctl, GROUP, withOperator } from "../lab_operator.ts";
 import { askPodman } from "../lab_podman.ts";
 import { RealStack, STACK_NAME, STACK_PORT, STACK_TOOLS } from "../real_stack/real_stack.ts";
 import { StackClient } from "../real_stack/stack_client.ts";
 import { assertEnd, type NoteFigure, type Scenario } from "../scenario.ts";
+import { CutSessions } from "../cut_sessions.ts";
+import { assertCutOff, assertExits, CUT_OFF, DB, Workstation } from "../workstation.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
-const DB = `${DEVICE_ID} ${STACK_NAME}/db`;
 const FILE_BYTES = 100_000_000;
 const CUT_EVERY_BYTES = 15_000_000;
 /** 100 Mbit/s */
 const LAN: Link = { bytesPerMs: 12_500, roundTripMs: 10 };
 /** 64 kbit/s */
 const NARROWBAND: Link = { bytesPerMs: 8, roundTripMs: 100 };
-/** The exit code of `fleetctl` for a command that was cut off. */
-const CUT_OFF = 5;
-
-/** The administrator's shell, in the folder where `withOperator` has put the login. */
-class Workstation {
-  constructor(readonly directory: string) {}
-
-  start(script: string): Child {
-    const { directory: cwd } = this;
-    const env = {
-      PATH: `${cwd}/bin:${Deno.env.get("PATH")}`,
-      FLEETCTL_CONFIG: `${cwd}/fleetctl.json`,
-      SHELL: "/bin/sh",
-    };
-    return startChild({ command: ["bash", "-euo", "pipefail", "-c", script], cwd, env });
-  }
-
-  async run(script: string, code = 0): Promise<string> {
-    await using child = this.start(script);
-    await assertExits(child, code);
-    return child.output;
-  }
-
-  /** Starts an endless command whose output nobody reads, and waits until that output has filled every buffer. */
-  async startStalled(): Promise<Child> {
-    await using undo = new AsyncDisposableStack();
-    const child = undo.use(
-      this.start(`rm -f unread; mkfifo unread; exec fleetctl exec ${DB} -- yes stalled 1<>unread`),
-    );
-    const untilBlocked = `until pid=$(pidof yes); do sleep 1; done
-      while now=$(grep wchar /proc/$pid/io) || exit; [ "$now" != "$last" ]; do last=$now; sleep 2; done`;
-    await this.run(`fleetctl exec ${DB} -- sh -c '${untilBlocked}'`);
-    await child.requireRunning();
-    undo.move();
-    return child;
-  }
-
-  /** Waits until the database's container has no process with a command line. */
-  async untilGone(command: string): Promise<void> {
-    const isGone = async () => !(await this.run(`fleetctl exec ${DB} -- ps -o args`)).includes(command);
-    await waitUntil(`the end of ${command}`, isGone, 60_000, 1_000);
-  }
-}
-
-async function assertExits(child: Child, code: number): Promise<void> {
-  await waitUntil("the command's end", () => child.hasEnded, 120_000);
-  assertEquals(child.code, code, child.output);
-}
-
-async function assertCutOff(child: Child, why: RegExp): Promise<void> {
-  await assertExits(child, CUT_OFF);
-  assertMatch(child.stderr, why);
-}
 
 async function elapsedMs(work: () => Promise<unknown>): Promise<number> {
   const startMs = performance.now();
@@ -91,13 +38,8 @@ async function install(lab: LabFleet, options: string): Promise<void> {
 async function queryInTerminal(admin: Workstation): Promise<void> {
   const session = `tty >tty; stty rows 30 cols 100; stty -g >before
     fleetctl exec -it ${DB} -- psql -P pager=off; echo code $?; stty -g >after`;
-  await admin.run("mkfifo keys");
-  await using terminal = admin.start(`exec script -qfec '${session}' /dev/null <>keys`);
-  const type = async (keys: string, expected: RegExp) => {
-    await terminal.requireRunning();
-    await Deno.writeTextFile(`${admin.directory}/keys`, keys);
-    await terminal.printed(expected).catch((cause) => Promise.reject(new Error(terminal.output, { cause })));
-  };
+  await using window = await admin.openWindow(session);
+  const { program: terminal, type } = window;
   await terminal.printed(/=# /);
   await type("select 6 * 7, count(*) from sales;\r", / 42 \|/);
   await type("\\! stty size\r", /30 100/);
@@ -155,10 +97,73 @@ async function abandonCommands(admin: Workstation): Promise<void> {
   await admin.untilGone("sleep 777");
 }
 
-async function releaseWhileStalled(admin: Workstation, stack: RealStack, fleetctl: Fleetctl): Promise<void> {
+async function interruptSessions(sessions: CutSessions): Promise<void> {
+  await using restores = await sessions.startRestores();
+  for (const { program, type } of restores.windows) {
+    await type("\x03", /was cut off/);
+    await program.ended;
+  }
+  await sessions.assertHarmless();
+}
+
+async function closeWindows(sessions: CutSessions): Promise<void> {
+  await using restores = await sessions.startRestores();
+  await using shell = await sessions.startShell();
+  for (const { program } of [...restores.windows, shell]) await program.end("SIGKILL");
+  await sessions.assertHarmless();
+}
+
+/** Silences the device's link for longer than a session waits. */
+async function loseLink(admin: Workstation, sessions: CutSessions, link: SlowLink): Promise<void> {
+  await using restores = await sessions.startRestores();
+  await using shell = await sessions.startShell();
+  {
+    using _ = link.fallSilent();
+    await shell.type("", /silent for 10 s; Ctrl-C ends the session/);
+    await shell.type("select 1;\r\x03", /was cut off: you pressed Ctrl-C/);
+    for (const { program } of restores.windows) await program.printed(/was cut off: the connection was lost/, 180_000);
+  }
+  await admin.run(`until fleetctl exec ${DB} -- true; do sleep 2; done`);
+  await sessions.assertHarmless();
+}
+
+async function runAsRoot(admin: Workstation): Promise<void> {
+  assertEquals(await admin.run(`fleetctl exec ${DB} -- id -un`), "postgres\n");
+  await using root = admin.start(`exec fleetctl exec --user root ${DB} -- sh -c 'id -un; sleep 778 | cat'`);
+  await root.printed(/^root$/m);
+  assertEquals(await root.end("SIGINT"), 130);
+  await admin.untilGone("sleep 778");
+}
+
+/** Follows the guide's recipe for a port that is not published. */
+async function reachUnpublishedPort(admin: Workstation): Promise<void> {
+  const command = `fleetctl exec -i ${DEVICE_ID} ${STACK_NAME}/api -- nc 127.0.0.1 8000`;
+  await using socat = admin.start(`exec socat -d -d TCP-LISTEN:0,bind=127.0.0.1,fork "EXEC:${command}"`);
+  const [, address] = await socat.printed(/listening on AF=2 (\S+)/);
+  assertEquals(await admin.run(`curl -fsS --noproxy '*' http://${address}/api/version`), "1\n");
+}
+
+/** Follows the guide's recipe for the volume of a container that `exec` cannot enter. */
+async function rescueVolume(admin: Workstation, stack: RealStack, fleetctl: Fleetctl): Promise<void> {
+  const guide = await Deno.readTextFile(new URL("../../../docs/guides/support.md", import.meta.url));
+  const manifest = (/^# rescue.yaml\n[^`]+/m.exec(guide)?.[0] ?? "")
+    .replace("[shops]", `[${GROUP}]`)
+    .replace("device-1", DEVICE_ID)
+    .replace(/image: \S+/, `image: ${stack.registry.host}/${STACK_NAME}/db:1`);
+  await Deno.writeTextFile(`${admin.directory}/rescue.yaml`, manifest);
+  await fleetctl("apply", "-f", "rescue.yaml");
+  await fleetctl("wait", "deployment/rescue", "--for", "condition=Ready", "--timeout", "120");
+  assertEquals(await admin.run(`fleetctl exec ${DEVICE_ID} rescue/shell -- cat /volume/data/PG_VERSION`), "15\n");
+  await fleetctl("delete", "deployment", "rescue", "--yes");
+}
+
+async function releaseWhileStalled(sessions: CutSessions, stack: RealStack, fleetctl: Fleetctl): Promise<void> {
+  const { admin } = sessions;
   await using stalled = await admin.startStalled();
+  await using _restores = await sessions.startRestores();
   await stack.release(fleetctl, { db: "2" });
   await assertCutOff(stalled, /the container is being stopped/);
+  await sessions.assertNothingCommitted();
   assertEquals(await admin.run(`fleetctl exec ${DB} -- cat /app/version`), "2");
 }
 
@@ -193,10 +198,16 @@ async function releaseOverFullLink(admin: Workstation, stack: RealStack, fleetct
 
 async function upgradeWhileStalled(admin: Workstation, lab: LabFleet): Promise<void> {
   const artifact = await lab.publish({ version: "1.1.0", form: "compiled" });
+  await using client = new StackClient(lab.device);
+  await client.served("2");
+  const sessions = new CutSessions(admin, client, "2");
+  await using _restores = await sessions.startRestores();
+  await using _shell = await sessions.startShell();
   await using stalled = await admin.startStalled();
   await assertEnd(lab, await lab.upgrade("1.1.0", artifact), { version: "1.1.0", phase: "complete" });
   await assertCutOff(stalled, /agent is stopping/);
   await admin.untilGone("yes stalled");
+  await sessions.assertHarmless();
 }
 
 /** Checks that neither systemd nor Podman has given up waiting for a process, in any boot. */
@@ -211,9 +222,9 @@ async function assertNoStopTimedOut({ device }: LabFleet): Promise<void> {
 
 export const SUPPORT: Scenario = {
   name: "support",
-  title: "exec and port-forward reach the real stack over a link that breaks, and never stand in the device's way",
+  title: "exec and port-forward reach the real stack over a link that breaks, and harm neither device nor application",
   options: { ...WORKLOAD_OPTIONS, form: "compiled" },
-  tools: [...STACK_TOOLS, "script"],
+  tools: [...STACK_TOOLS, "gzip", "script", "socat"],
   async run(lab, note) {
     const { denoPath, fleet: { directory, server }, kind } = lab;
     await Deno.mkdir(`${directory}/bin`);
@@ -231,16 +242,27 @@ export const SUPPORT: Scenario = {
       assertStringIncludes(await admin.run(`fleetctl port-forward ${DEVICE_ID} :22`, 6), "--allow-port");
 
       await connectThrough(lan);
+      await using client = new StackClient(lab.device);
+      await client.served("1");
+      const sessions = new CutSessions(admin, client, "1");
+      await sessions.prepare();
+      await interruptSessions(sessions);
+      await closeWindows(sessions);
+      await runAsRoot(admin);
+      await reachUnpublishedPort(admin);
+      await rescueVolume(admin, stack, fleetctl);
+      await loseLink(admin, sessions, lan);
+
       await queryInTerminal(admin);
       await loadPage(admin);
       await copyOverBreakingLink(admin, lan, note);
       await pipeThroughCommands(admin);
       await abandonCommands(admin);
+      await sessions.assertHarmless();
       assertMatch(await fleetctl("describe", "device", DEVICE_ID), /Remote access: +exec, port 8080/);
       assertNotMatch(await fleetctl("describe", "device", DEVICE_ID, "-o", "json"), /psql/);
 
-      await using client = new StackClient(lab.device);
-      await releaseWhileStalled(admin, stack, fleetctl);
+      await releaseWhileStalled(sessions, stack, fleetctl);
       await client.served("1");
       await crashWhileStalled(admin, lab);
       await client.served("1");
