@@ -7,7 +7,7 @@
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
-import { readSkippedVersion } from "../../fleet/history/served_versions.ts";
+import { readSkippedVersion } from "../../fleet/kinds/served_versions.ts";
 import { familiarName } from "../../fleet/devices/familiar_names.ts";
 import { withDetail } from "../../fleet/display/format.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
@@ -89,9 +89,8 @@ export async function actionPage(
   const devices = cachedDevices(live);
   const preview = noDryRun ? { ok: true, text: "" } : await run({ ...line("--dry-run"), devices });
   if (!preview.ok) {
-    const isOpenUndo = resource && isStaged(resource) && fields.includes(UNDO_GENERATION) &&
-      !form.get(UNDO_GENERATION.name);
-    const choices = isOpenUndo && await undoChoices(visit, resource, back);
+    const lacksGeneration = fields.includes(UNDO_GENERATION) && !form.get(UNDO_GENERATION.name);
+    const choices = lacksGeneration && resource && isStaged(resource) && await undoChoices(visit, resource, back);
     if (!choices) return failure(preview.text);
     return dialog(200, `${what}?`, "Choose the generation to go back to.", output(preview.text), choices);
   }

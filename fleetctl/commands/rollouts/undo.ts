@@ -24,7 +24,7 @@ import {
 } from "../../../fleet/history/content.ts";
 import { STAGED } from "../../../fleet/kinds/staged.ts";
 import { readRollbackTargets, type RollbackTarget, rollbackTargetOf } from "../../../fleet/history/rollback_targets.ts";
-import { readSkippedVersion } from "../../../fleet/history/served_versions.ts";
+import { readSkippedVersion } from "../../../fleet/kinds/served_versions.ts";
 import type { StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
 import { explainChanges } from "../../../fleet/history/changes.ts";
 import { isPlacedOn, isSamePlacement } from "../../../fleet/resources/placement.ts";
@@ -114,8 +114,10 @@ async function undoCommand(
     await terminal.out(`${subject} unchanged (it has ${printable(contentText(content))} already)\n`);
     return EXIT.ok;
   }
-  const skipped = record && to === undefined ? await findSkipped(seen, record, placement, context) : undefined;
-  if (record !== undefined && skipped !== undefined) return await reportChoices(seen, skipped, record, context);
+  if (record !== undefined && to === undefined) {
+    const skipped = await findSkipped(seen, record, placement, context);
+    if (skipped !== undefined) return await reportChoices(seen, skipped, record, context);
+  }
   await warnOfGroupSource(context);
   const impact = await predictChange({ kind, names: [name] }, (one) => withSpec(one, fields), context);
   const starts = startLines(impact.rollouts, paint, subject);
@@ -192,13 +194,9 @@ async function reportChoices(
     const where = content === undefined ? `generation ${generation}` : destinationText(content, generation);
     return `to go back to ${printable(where)}, run: ${shell`fleetctl ${noun} undo ${name} --to ${generation}`}`;
   };
-  await note(
-    terminal,
-    `Cannot undo ${qualifiedName(kind, name)} without --to: generation ${skipped.generation} ran on ` +
-      `${
-        counted(skipped.current, "device")
-      } but is not stable, and an older ${contentNoun} may be unable to read its data`,
-  );
+  const served = `generation ${skipped.generation} ran on ${counted(skipped.current, "device")} but is not stable`;
+  const risk = `an older ${contentNoun} may be unable to read its data`;
+  await note(terminal, `Cannot undo ${qualifiedName(kind, name)} without --to: ${served}, and ${risk}`);
   await sayAside(terminal, indentLines([rollbackTargetOf(skipped), destination].map(choiceLine)));
   return EXIT.usage;
 }

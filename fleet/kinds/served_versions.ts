@@ -9,13 +9,13 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { HoldReason } from "../../contracts/rollouts/rollout_record.ts";
 import { isOnHold } from "../devices/holds.ts";
-import { STAGED } from "../kinds/staged.ts";
+import { STAGED } from "./staged.ts";
 import type { FleetAccess, Listing } from "../ports/fleet_access.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { isPlacedOn } from "../resources/placement.ts";
 import { lineageOf } from "../rollout/rollout_history.ts";
-import { versionOf } from "./content.ts";
-import type { RollbackTarget } from "./rollback_targets.ts";
+import { versionOf } from "../history/content.ts";
+import type { RollbackTarget } from "../history/rollback_targets.ts";
 
 /** The holds that show a version to be bad, even if its canaries are most of the online devices. */
 const FAILED_CANARY_HOLDS: ReadonlySet<string> = new Set<HoldReason>([
