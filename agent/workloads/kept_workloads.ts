@@ -262,8 +262,8 @@ const deploymentRecord = object({
     pending: optional(slotText),
   })),
   /**
-   * The jobs of `current` that must run once more, because a change has run its own version of them. `endsMs` says when
-   * to stop a job that has started, and is saved like `watch.endsMs`.
+   * The jobs of `current` that must run once more, because a change has run its own version of them. `endsMs` limits
+   * the job's run or the wait for it, and is saved like `watch.endsMs`.
    */
   reruns: optional(map(containerName, object({ endsMs: optional(integer(0)) }), DEPLOYMENT_CONTAINERS_MAX)),
   /** Why such a rerun has failed. That holds until the job has another run than `run`, which is `<id>@<start time>`. */

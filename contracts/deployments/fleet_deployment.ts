@@ -453,7 +453,7 @@ export type DeploymentStatus = {
   readonly reason?: string;
   /** Latest error, with the container's name. */
   readonly error?: string;
-  /** A problem that does not keep the deployment from being `ready`, such as a previous job that failed to run again. */
+  /** A problem that does not keep the deployment from being `ready`: a previous job has failed to run again. */
   readonly note?: string;
   /** The container that failed. */
   readonly failedContainer?: string;
@@ -513,8 +513,9 @@ export type DeploymentStatus = {
     readonly startedAt?: string;
   }[];
   /**
-   * When a container last exited while its server was being replaced or started, or started again after such an exit, by
-   * the device's clock. That is no failure, but each new value starts the device's soak over. Absent from older agents.
+   * When a container last exited while its server was being replaced or started, or started again after such an exit,
+   * by the device's clock. That is no failure, but each new value starts the device's soak over. Absent from older
+   * agents.
    */
   readonly excusedExitAt?: string;
   /**

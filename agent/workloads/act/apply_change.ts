@@ -97,7 +97,9 @@ export function applyChange(change: ChangePlan, options: ChangeOptions): Promise
     if (!change.isResumed) {
       if (!await fetchImages(change.incoming, options, pullKeyOf)) return { kind: "waiting" };
       if (options.isTooLate?.()) return { kind: "waiting", hasImages: true };
-      for (const slot of change.incoming) {
+      // While the copy of a job has the name that a rehearsal needs, that job's successor goes without one.
+      const taken = change.outgoing.filter(({ removal }) => removal === "first").map(({ key }) => key);
+      for (const slot of change.incoming.filter(({ key }) => !taken.includes(key))) {
         if (!(await gate.run(() => runForSlot(slot.key, () => rehearse(slot, options)))).admitted) {
           return { kind: "closed" };
         }

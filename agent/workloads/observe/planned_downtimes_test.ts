@@ -289,6 +289,15 @@ const CHANGES: Record<string, (world: WorkloadWorld) => Promise<void>> = {
     await deploy(world, stack("1", "2", "1", volume(false)));
     boot(world);
   },
+  "a first workload whose job took long": async (world) => {
+    world.desire([]);
+    await world.clock.advance(1_000);
+    const job = app("migrate", "1", undefined, { restartPolicy: "no" });
+    desire(world, [...stack("1", "1", "1", { dependsOn: [{ name: "migrate", condition: "completed" }] }), job]);
+    await world.clock.advance(900_000);
+    world.engine.exit(idOf(world, "migrate"), 0);
+    await until(world, "ready");
+  },
   "a first workload whose download took long": async (world) => {
     world.desire([]);
     await world.clock.advance(1_000);

@@ -154,7 +154,7 @@ export class RestartCounts {
     }
   }
 
-  /** Whether a container that this process lists for the first time may have had an excused exit that nobody reported. */
+  /** Whether a container that this process lists for the first time may have had an unreported excused exit. */
   #hasUnseenExcusedExit({ container, isExcused }: Observation): boolean {
     const earlier = this.#earlier.get(container.id);
     const restarts = earlier ? startsBetween(earlier, container).byPodman : container.restarts ?? 0;

@@ -212,8 +212,7 @@ export function recordFailedRollback(record: DeploymentRecord, desired: string |
 /** Returns the deployment's record with `next` as the current workload. Call it once `next` has passed its trial. */
 export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: number): DeploymentRecord {
   const { current, deploymentId, failedReruns, name, takenBack } = record;
-  const reruns = rerunsAfter(record, next);
-  const done = { deploymentId, name, current: next, switching: { stopped: [] }, ...defined({ reruns, failedReruns }) };
+  const done = { deploymentId, name, current: next, switching: { stopped: [] }, ...defined({ failedReruns }) };
   if (takenBack !== undefined) return { ...done, takenBack };
   const hasCrashed = Object.values(record.watch?.containers ?? {}).some(({ restarts }) => restarts > 0);
   // Choose the workload to roll back to if `next` crashes. Normally that is `current`, which `next` replaces. If
@@ -226,9 +225,10 @@ export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: nu
 
 /**
  * Begins or ends the period in which the agent lists a deployment's containers often. It begins when a listing first
- * shows containers of the workload in service, which is after a change or after a first workload's download.
+ * shows containers of the workload in service. It begins again at the first verdict on that workload's health, because a
+ * long job can delay the soak of a first workload.
  *
- * @param before The record before that listing
+ * @param before The record before the latest listing
  */
 export function withCloseLook(
   record: DeploymentRecord,
@@ -236,21 +236,14 @@ export function withCloseLook(
   nowMs: number,
 ): DeploymentRecord {
   const { closeLookEndsMs = Infinity, ...expired } = record;
-  if (hasBeenListed(record) && !hasBeenListed(before)) return { ...record, closeLookEndsMs: nowMs + WATCH_MS };
+  const isFirstListing = hasBeenListed(record) && !hasBeenListed(before);
+  const isFirstVerdict = record.current?.wasHealthy !== undefined && before?.current?.wasHealthy === undefined;
+  if (isFirstListing || isFirstVerdict) return { ...record, closeLookEndsMs: nowMs + WATCH_MS };
   return nowMs < closeLookEndsMs ? record : expired;
 }
 
 function hasBeenListed(record: DeploymentRecord | undefined): boolean {
   return Object.keys(record?.current?.imageIds ?? {}).length > 0;
-}
-
-/** The reruns that a committed change leaves to do. An earlier change has caused them, for jobs that `next` keeps. */
-function rerunsAfter({ current, reruns = {} }: DeploymentRecord, next: Workload): DeploymentRecord["reruns"] {
-  const only = (name: string, workload?: Workload) => ({
-    containers: workload?.containers.filter((container) => container.name === name) ?? [],
-  });
-  const kept = Object.entries(reruns).filter(([name]) => sameContainers(only(name, current), only(name, next)));
-  return kept.length === 0 ? undefined : Object.fromEntries(kept);
 }
 
 /** The observed state of a deployment's current containers. */

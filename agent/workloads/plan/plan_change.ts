@@ -39,7 +39,7 @@ export interface Outgoing {
   /**
    * When the old container is removed:
    *
-   * - `first`: at once. It is a leftover of an interrupted change.
+   * - `first`: at once. It is a leftover of an interrupted change, or the copy of a job that runs again.
    * - `early`: before the new containers are created. Otherwise a reboot would start both old and new.
    * - `last`: after the new containers have proved to work. A reboot would not start it, so it can stay until then.
    * - `spared`: as late as `last`, because a rollback could not recreate it. A reboot might start it meanwhile.

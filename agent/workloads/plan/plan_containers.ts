@@ -25,7 +25,7 @@ import {
   workloadOf,
 } from "./deployment_record.ts";
 import { type ChangePlan, planChange } from "./plan_change.ts";
-import { planReruns, type Rerun, withoutObsoleteReruns } from "./plan_reruns.ts";
+import { afterReruns, planReruns, type Rerun, withoutObsoleteReruns } from "./plan_reruns.ts";
 import {
   type DamageFacts,
   leavingSlots,
@@ -121,7 +121,7 @@ function planDeployment(
   facts: DamageFacts,
 ): { deployment: DeploymentPlan; slots: SlotPlan[] } {
   const reconciled = reconcileRecord(withoutFormerSecrets(kept, deviceId), desired, found);
-  const record = withoutObsoleteReruns(reconciled, found);
+  const record = withoutObsoleteReruns(reconciled, desired, found);
   const reruns = planReruns(deviceId, record, found);
   const own = found.filter(({ container }) => reruns.every(({ copy }) => copy !== container))
     .map((one) => mustRunAgain(one, record.current) ? asUnstarted(one) : one);
@@ -130,11 +130,7 @@ function planDeployment(
   const ordering = record.switching?.next ?? record.current;
   const rerunning = reruns.map(({ slot }) => slot.wanted.name);
   const slots = ordering === undefined ? planned : inStartOrder(planned, ordering, own, rerunning);
-  const changing = aim && planChange(deviceId, record, aim, own, slots);
-  // A job's copy has the name that a change would give the job's successor. The copy's time is limited, so the change
-  // can wait.
-  const hasCopy = reruns.some(({ copy }) => copy !== undefined);
-  const change = changing && hasCopy ? { ...changing, isBlocked: true } : changing;
+  const change = aim && afterReruns(planChange(deviceId, record, aim, own, slots), reruns);
   const isNew = own.length === 0 && record.switching === undefined;
   const deployment = { record, revision: desired && revisionOf(desired), isNew, change, reruns };
   if (!change?.isResumed) return { deployment, slots };

@@ -2,9 +2,9 @@
  * Plans the *reruns* of jobs. A job may write files that other containers serve, such as a web application's front end.
  * If a change runs a new version of that job and is then abandoned, the old job runs once more to restore its files.
  *
- * A copy of the old job's container does the rerun. The original keeps its exit code 0, so its dependants can start even
- * if the copy fails, as a migration tool does that finds a newer schema. That also holds under an older agent, which
- * just removes the copy. This module has no side effects.
+ * A copy of the old job's container does the rerun. The original keeps its exit code 0, so its dependants can start
+ * even if the copy fails, as a migration tool does that finds a newer schema. That also holds under an older agent,
+ * which just removes the copy. This module has no side effects.
  *
  * @module
  */
@@ -15,6 +15,7 @@ import type { EngineContainer } from "../../podman/port.ts";
 import { isRerun } from "../container_labels.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
 import { belongsTo, type Owned, runOf } from "./deployment_record.ts";
+import type { ChangePlan, Outgoing } from "./plan_change.ts";
 import { hasSucceeded, isAwaitedJob, slotOf, type SlotPlan, wasInterrupted } from "./plan_slots.ts";
 import { awaitedBy, awaitsRerun } from "./start_order.ts";
 
@@ -22,6 +23,8 @@ import { awaitedBy, awaitsRerun } from "./start_order.ts";
 const RERUN_MIN_MS = 2 * 60_000;
 /** A rerun gets this many times as long as the job took before. The application is down meanwhile. */
 const RERUN_TIME_FACTOR = 2;
+/** How long a rerun waits for an obstacle to go away, such as an unhealthy database, in ms. */
+const OBSTACLE_WAIT_MS = 2 * 60_000;
 
 /** A job that has to run once more. */
 export interface Rerun {
@@ -31,15 +34,25 @@ export interface Rerun {
   readonly original: EngineContainer;
   /** The container that does the rerun, once it exists. */
   readonly copy: EngineContainer | undefined;
-  /** When to stop the copy, on the monotonic clock. Zero until the copy starts. */
-  readonly endsMs: number;
-  /** Whether the job's dependencies are ready, and the failed version's container is gone. */
-  readonly mayStart: boolean;
+  /** When to stop the copy, or to give up waiting for its start, on the monotonic clock. */
+  readonly endsMs: number | undefined;
+  /** Why the copy cannot start yet. */
+  readonly delay: Delay | undefined;
 }
 
+type Delay =
+  /** An earlier job runs again, or a dependency is starting. Both have time limits of their own. */
+  | { readonly kind: "start-order" }
+  /** Something that may never go away, such as an unhealthy database. */
+  | { readonly kind: "obstacle"; readonly text: string };
+
 export type RerunStep =
+  /** Begins to wait for the copy's start. */
+  | { readonly kind: "wait"; readonly limitMs: number }
   /** Creates and starts the copy, in place of one that never ran to its end. */
   | { readonly kind: "run"; readonly limitMs: number }
+  /** Starts the copy again after an excused exit. */
+  | { readonly kind: "retry"; readonly id: string }
   /** Kills a copy that has used up its time. */
   | { readonly kind: "stop"; readonly id: string; readonly error: string }
   | { readonly kind: "end"; readonly error?: string };
@@ -47,19 +60,27 @@ export type RerunStep =
 /** Notes that a change has started its version of the container `name`, if that makes the old version run again. */
 export function withSuccessorRun(record: DeploymentRecord, name: string): DeploymentRecord {
   const { current, reruns, switching } = record;
-  // A manifest that says `rollBack: false` declares that the old programs must not touch the new data.
-  if (current === undefined || switching?.next?.awaitsMigration) return record;
+  if (current === undefined || forbidsReruns(switching?.next)) return record;
   const old = current.containers.find((container) => container.name === name);
   const hasOutput = old?.volumes?.some(({ readOnly }) => !readOnly) ?? false;
   if (!hasOutput || !isAwaitedJob(name, current.containers)) return record;
   return { ...record, reruns: { ...reruns, [name]: {} } };
 }
 
+/** A manifest that itself says `rollBack: false` declares that the old programs must not touch the new data. */
+function forbidsReruns(workload: Workload | undefined): boolean {
+  return workload?.awaitsMigration === true;
+}
+
 /**
- * Forgets the reruns of jobs that a change has replaced, or that will run anyway. Also forgets why a rerun failed, once
- * its job has run again.
+ * Forgets the reruns that the desired workload forbids, and those of jobs that will run anyway. Also forgets why a rerun
+ * failed, once its job has been replaced or has run again.
  */
-export function withoutObsoleteReruns(record: DeploymentRecord, own: readonly Owned[]): DeploymentRecord {
+export function withoutObsoleteReruns(
+  record: DeploymentRecord,
+  desired: Workload | undefined,
+  own: readonly Owned[],
+): DeploymentRecord {
   const { current, failedReruns, reruns } = record;
   if (reruns === undefined && failedReruns === undefined) return record;
   const originalRunOf = (name: string) => {
@@ -68,7 +89,7 @@ export function withoutObsoleteReruns(record: DeploymentRecord, own: readonly Ow
   };
   return defined({
     ...record,
-    reruns: filtered(reruns, (name) => originalRunOf(name) !== undefined),
+    reruns: filtered(reruns, (name) => !forbidsReruns(desired) && originalRunOf(name) !== undefined),
     failedReruns: filtered(failedReruns, (name, { run }) => originalRunOf(name) === run),
   });
 }
@@ -88,34 +109,73 @@ export function planReruns(deviceId: string, record: DeploymentRecord, own: read
     if (original === undefined) return [];
     const { container } = original;
     const other = own.find((one) => one.owner.container === wanted.name && one !== original);
-    const copy = other !== undefined && isRerun(other.owner) ? other.container : undefined;
-    const isNameFree = other === undefined || copy !== undefined;
-    const mustWait = awaitedBy(wanted, current, own).length > 0 || awaitsRerun(wanted, current, rerunning);
+    const isCopy = other !== undefined && isRerun(other.owner);
     const slot = slotOf(deviceId, record, current, wanted);
     return [{
       slot: { ...slot, imageId: container.imageId, state: { kind: "stale" }, steps: [] },
       original: container,
-      copy,
-      endsMs: reruns[wanted.name]?.endsMs ?? 0,
-      mayStart: isNameFree && !mustWait,
+      copy: isCopy ? other.container : undefined,
+      endsMs: reruns[wanted.name]?.endsMs,
+      delay: other === undefined || isCopy ? delayOf(wanted, current, own, rerunning) : NAME_TAKEN,
     }];
   });
 }
 
-/** Returns what to do about a rerun now, or undefined if it has to wait. */
-export function nextRerunStep({ copy, endsMs, mayStart, original }: Rerun, nowMs: number): RerunStep | undefined {
-  const limitMs = Math.max(RERUN_MIN_MS, RERUN_TIME_FACTOR * (original.exitedAtS - original.startedAtS) * 1_000);
-  if (copy === undefined || copy.phase === "created" || wasInterrupted(copy)) {
-    return mayStart ? { kind: "run", limitMs } : undefined;
-  }
-  if (hasSucceeded(copy)) return { kind: "end" };
-  if (copy.phase === "exited") return { kind: "end", error: `it exited with code ${copy.exitCode}` };
-  if (nowMs < endsMs) return undefined;
-  return { kind: "stop", id: copy.id, error: `it was stopped after ${limitMs / 1_000} s` };
+const NAME_TAKEN: Delay = { kind: "obstacle", text: "the failed version's container could not be removed" };
+
+function delayOf(
+  job: WorkloadContainer,
+  current: Workload,
+  own: readonly Owned[],
+  rerunning: readonly string[],
+): Delay | undefined {
+  if (awaitsRerun(job, current, rerunning)) return { kind: "start-order" };
+  const awaited = awaitedBy(job, current, own);
+  if (awaited.length === 0) return undefined;
+  const starting = own.filter(({ container }) => container.phase === "running" && container.health === "starting");
+  const missing = awaited.filter((name) => starting.every(({ owner }) => owner.container !== name));
+  if (missing.length === 0) return { kind: "start-order" };
+  return { kind: "obstacle", text: `it waited in vain for ${missing.join(", ")}` };
 }
 
-/** Notes when the copy that is about to start must have ended. */
-export function beginRerun(record: DeploymentRecord, { slot }: Rerun, endsMs: number): DeploymentRecord {
+/**
+ * Fits a change to the reruns that are due or under way. A change that keeps such a job needs the job's files, and so
+ * waits for the rerun. A change that replaces the job stops its copy, so that a hung rerun delays no fix.
+ */
+export function afterReruns(change: ChangePlan, reruns: readonly Rerun[]): ChangePlan {
+  if (reruns.length === 0) return change;
+  const keepsJob = reruns.some(({ slot }) => change.slots.every(({ key }) => key !== slot.key));
+  if (keepsJob) return { ...change, isBlocked: true };
+  const copies = reruns.flatMap(({ copy, slot }): Outgoing[] =>
+    copy === undefined ? [] : [{ key: slot.key, container: copy, removal: "first" }]
+  );
+  return { ...change, outgoing: [...copies, ...change.outgoing] };
+}
+
+/**
+ * Returns what to do about a rerun now, or undefined if there is nothing to do yet.
+ *
+ * @param isExcused Whether the job's restart policy lets it fail for now, because its server has only just started
+ */
+export function nextRerunStep(rerun: Rerun, isExcused: boolean, nowMs: number): RerunStep | undefined {
+  const { copy, delay, endsMs, original } = rerun;
+  const limitMs = Math.max(RERUN_MIN_MS, RERUN_TIME_FACTOR * (original.exitedAtS - original.startedAtS) * 1_000);
+  const isOverdue = nowMs >= (endsMs ?? 0);
+  if (copy === undefined || copy.phase === "created" || wasInterrupted(copy)) {
+    if (delay === undefined) return { kind: "run", limitMs };
+    if (endsMs === undefined) return { kind: "wait", limitMs: OBSTACLE_WAIT_MS };
+    return delay.kind === "obstacle" && isOverdue ? { kind: "end", error: delay.text } : undefined;
+  }
+  if (hasSucceeded(copy)) return { kind: "end" };
+  if (copy.phase !== "exited") {
+    return isOverdue ? { kind: "stop", id: copy.id, error: `it was stopped after ${limitMs / 1_000} s` } : undefined;
+  }
+  if (isExcused && !isOverdue) return { kind: "retry", id: copy.id };
+  return { kind: "end", error: `it exited with code ${copy.exitCode}` };
+}
+
+/** Notes when a rerun's wait or run must have ended. */
+export function withRerunDeadline(record: DeploymentRecord, { slot }: Rerun, endsMs: number): DeploymentRecord {
   return { ...record, reruns: { ...record.reruns, [slot.wanted.name]: { endsMs } } };
 }
 

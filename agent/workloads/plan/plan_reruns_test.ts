@@ -12,6 +12,7 @@ import {
   volume,
 } from "../../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
+import { engineError } from "../../podman/engine_error.ts";
 import { keptWorkloads } from "../kept_workloads.ts";
 
 const completed = (name: string) => ({ dependsOn: [{ name, condition: "completed" as const }] });
@@ -215,15 +216,115 @@ test("an old job whose new version has not run does not run again", async (world
   await assertRuns(world, ["web 1"]);
 }, chain("1"));
 
-test("a fix waits for a rerun that is under way, and then arrives", async (world) => {
+test("the application counts as down while it waits for a rerun, and the error says why", async (world) => {
+  await failRelease(world);
+  await assertRuns(world, ["build 1"]);
+  assertEquals(view(world)?.healthy, false);
+  assertStringIncludes(view(world)?.error ?? "", "; running the previous build again");
+});
+
+test("a fix that replaces the job does not wait for its rerun", async (world) => {
   await failRelease(world);
   await assertRuns(world, ["build 1"]);
   desire(world, stack("3"));
-  await assertRuns(world, ["build 1"]);
-  await finish(world, "build 1");
   await finish(world, "build 3");
   await until(world, "ready");
   await assertRuns(world, ["web 3"], 60_000);
+});
+
+test("a rerun that a failed fix has interrupted begins again", async (world) => {
+  await failRelease(world);
+  await assertRuns(world, ["build 1"]);
+  world.engine.broken.set("web-1.build_next", "no such file");
+  desire(world, stack("3"));
+  let starts = 0;
+  world.engine.before = (_, what) => {
+    if (what === "start web-1.build_next" && ++starts > 1) world.engine.broken.clear();
+  };
+  await until(world, "StartFailed");
+  await finish(world, "build 1");
+  await assertRuns(world, ["web 1"]);
+});
+
+const withDatabase = (db: string, tag: string, ofJob: Partial<WorkloadContainer> = {}) => [
+  app("db", db, undefined, { healthCheck: { command: ["true"], startPeriodSeconds: 600 } }),
+  ...stack(tag, { dependsOn: [{ name: "db", condition: "healthy" }], ...ofJob }),
+];
+
+const runningId = ({ engine }: WorkloadWorld, name: string) =>
+  engine.all.find((one) => one.phase === "running" && one.name.startsWith(`web-1.${name}`))?.id ?? "";
+
+/** Lets the database become healthy, and the job that then starts exit. */
+async function runJob(world: WorkloadWorld, tag: string, exitCode = 0): Promise<void> {
+  await world.until("the database", () => runningId(world, "db") !== "", 10_000);
+  world.engine.check(runningId(world, "db"));
+  await world.until(`build ${tag}`, () => runs(world).includes(`build ${tag}`), 10_000);
+  world.engine.exit(runningId(world, "build"), exitCode);
+}
+
+/** Runs a story once a release of all containers has failed in its job, and the old database is starting again. */
+function databaseTest(title: string, story: (world: WorkloadWorld) => Promise<void>, ofJob = {}): void {
+  Deno.test(title, () =>
+    WorkloadWorld.use(async (world) => {
+      publish(world);
+      world.begin();
+      desire(world, withDatabase("1", "1", ofJob));
+      await runJob(world, "1");
+      await until(world, "ready");
+      desire(world, withDatabase("2", "2"));
+      await assertRuns(world, ["db 2"]);
+      await runJob(world, "2", 1);
+      await assertRuns(world, ["db 1"]);
+      await story(world);
+    }));
+}
+
+databaseTest("a rerun waits for a database for as long as that is starting", async (world) => {
+  await assertRuns(world, ["db 1"], 500_000);
+  await runJob(world, "1");
+  await assertRuns(world, ["db 1", "web 1"]);
+  assertEquals(view(world)?.note, undefined);
+});
+
+databaseTest("a rerun whose database stays unhealthy keeps the dependant down for only two minutes", async (world) => {
+  world.engine.alter(runningId(world, "db"), { health: "unhealthy" });
+  await assertRuns(world, ["db 1"], 100_000);
+  await assertRuns(world, ["db 1", "web 1"], 20_000);
+  assertStringIncludes(view(world)?.note ?? "", "it waited in vain for db");
+});
+
+databaseTest("a job with a restart policy is tried again only while its database is new", async (world) => {
+  await runJob(world, "1", 1);
+  await assertRuns(world, ["build 1", "db 1"]);
+  await assertRuns(world, ["build 1", "db 1"], 60_000);
+  await runJob(world, "1", 1);
+  await assertRuns(world, ["db 1", "web 1"]);
+}, { restartPolicy: "on-failure" });
+
+databaseTest("a fix that keeps the old job waits for the job's files", async (world) => {
+  desire(world, [...withDatabase("3", "1").slice(0, 2), ...stack("3").slice(1)]);
+  await assertRuns(world, ["db 1"]);
+  await runJob(world, "1");
+  await assertRuns(world, ["db 3", "web 3"]);
+});
+
+databaseTest("a manifest that says rollBack: false cancels a rerun that is due", async (world) => {
+  desire(world, withDatabase("3", "3"), { rollBack: false });
+  await assertRuns(world, ["db 3"]);
+  await runJob(world, "3", 1);
+  await assertRuns(world, ["db 1", "web 1"]);
+  world.engine.check(runningId(world, "db"));
+  await assertRuns(world, ["db 1", "web 1"]);
+});
+
+test("a failed job that Podman cannot remove keeps the dependant down for only two minutes", async (world) => {
+  desire(world, stack("2"));
+  await assertRuns(world, ["build 2"]);
+  world.engine.before = (_, what) => {
+    if (what === "remove web-1.build_next") throw engineError("E_ENGINE_REFUSED", "Cannot remove it: device is busy");
+  };
+  await finish(world, "build 2", 1);
+  await assertRuns(world, ["web 1"], 140_000);
 });
 
 test("no job runs again if the manifest says rollBack: false", async (world) => {

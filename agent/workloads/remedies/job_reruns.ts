@@ -18,7 +18,7 @@ import {
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import { rerunOf, successorName } from "../container_labels.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
-import { beginRerun, endRerun, nextRerunStep, type Rerun, type RerunStep } from "../plan/plan_reruns.ts";
+import { endRerun, nextRerunStep, type Rerun, type RerunStep, withRerunDeadline } from "../plan/plan_reruns.ts";
 
 interface RerunOptions extends ApplyOptions {
   readonly changes: Pick<DeploymentChanges, "update">;
@@ -28,23 +28,30 @@ interface RerunOptions extends ApplyOptions {
 }
 
 /**
- * Takes the next step of one rerun.
+ * Takes the steps of the reruns that are due.
  *
- * @returns whether the containers or a record may have changed, so that the caller must plan again
+ * @returns whether the caller must plan again
  */
 export async function tendReruns({ deployments, trials }: PassPlan, options: RerunOptions): Promise<boolean> {
+  const { clock, downtimes, gate } = options;
   const reruns = [...deployments].flatMap(([id, { reruns }]) => trials.has(id) ? [] : reruns);
   for (const rerun of reruns) {
-    const step = nextRerunStep(rerun, options.clock.monotonicMs());
-    if (step !== undefined) return (await options.gate.run(() => applyStep(rerun, step, options))).admitted;
+    const nowMs = clock.monotonicMs();
+    const step = nextRerunStep(rerun, downtimes.excuses(rerun.slot.owner, nowMs), nowMs);
+    if (step === undefined) continue;
+    const { admitted } = await gate.run(() => applyStep(rerun, step, options));
+    // A pass that followed a retry at once would start a failing job many times a second.
+    if (admitted && step.kind !== "retry") return true;
   }
   return false;
 }
 
 async function applyStep(rerun: Rerun, step: RerunStep, options: RerunOptions): Promise<void> {
+  if (step.kind === "wait") return await setDeadline(rerun, step.limitMs, options);
   if (step.kind === "end") return await end(rerun, step.error, options);
   const applied = await outcomeOf(async () => {
     if (step.kind === "run") await run(rerun, step.limitMs, options);
+    else if (step.kind === "retry") await startContainer(rerun.slot, step.id, options);
     else await callEngine("stop", () => options.engine.stop(step.id, true));
     return { kind: "done" };
   });
@@ -54,15 +61,20 @@ async function applyStep(rerun: Rerun, step: RerunStep, options: RerunOptions): 
 }
 
 async function run(rerun: Rerun, limitMs: number, options: RerunOptions): Promise<void> {
-  const { changes, clock, log } = options;
   const { copy, slot, slot: { owner, wanted } } = rerun;
-  log.info("running the previous job again", { deployment: owner.deployment, container: owner.container });
+  options.log.info("running the previous job again", { deployment: owner.deployment, container: owner.container });
   // A power cut may have damaged the earlier copy, so it is not started again.
   if (copy !== undefined) await removeStopped(copy, options);
+  // Podman would restart a job that refuses a newer schema without a pause, until its time is up.
   const once = { ...slot, owner: rerunOf(owner), wanted: { ...wanted, restartPolicy: "no" as const } };
   const id = await createContainer(once, successorName(owner), options);
-  await changes.update(owner.deploymentId, (record) => beginRerun(record, rerun, clock.monotonicMs() + limitMs));
+  await setDeadline(rerun, limitMs, options);
   await startContainer(slot, id, options);
+}
+
+async function setDeadline(rerun: Rerun, limitMs: number, { changes, clock }: RerunOptions): Promise<void> {
+  const endsMs = clock.monotonicMs() + limitMs;
+  await changes.update(rerun.slot.owner.deploymentId, (record) => withRerunDeadline(record, rerun, endsMs));
 }
 
 /** Ends a rerun. The upkeep then removes the copy, as it does any container that belongs to no workload. */

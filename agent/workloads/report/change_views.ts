@@ -55,16 +55,26 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const isKnown = desired.entries.has(id) && !facts.trials.has(id) && !leftAlone.has(id);
     const inService = plan.slots.filter(({ owner }) => owner.deploymentId === id);
     return isKnown ? withHealth(withServing(amended, change), inService, serving) : amended;
-  });
+  }).map((view) => withReruns(view, plan));
 }
 
-/** Adds a note to a deployment's status if a previous job has failed to run again. An error repeats the note. */
-export function withFailedReruns(view: DeploymentView, record: DeploymentRecord | undefined): DeploymentView {
-  const failures = Object.entries(record?.failedReruns ?? {});
-  if (failures.length === 0) return view;
-  const texts = failures.map(([job, { error }]) => `${job}: the previous job could not restore its files: ${error}`);
-  const note = bounded(texts.join("; "), NOTE_MAX_CHARS);
-  return defined({ ...view, note, error: view.error && bounded(`${view.error}; ${note}`) });
+/**
+ * Adds to a deployment's status that a previous job runs again, or has failed to. The application counts as down while
+ * one of its containers waits for such a job.
+ */
+function withReruns(view: DeploymentView, plan: PassPlan): DeploymentView {
+  const { record, reruns = [] } = plan.deployments.get(view.deploymentId) ?? {};
+  const jobs = reruns.map(({ slot }) => slot.wanted.name);
+  const isDown = jobs.length > 0 &&
+    plan.slots.some(({ awaitsOthers, owner }) =>
+      awaitsOthers && owner.deploymentId === view.deploymentId && !jobs.includes(owner.container)
+    );
+  const failures = Object.entries(record?.failedReruns ?? {})
+    .map(([job, { error }]) => `${job}: the previous job could not restore its files: ${error}`);
+  const note = failures.length === 0 ? undefined : bounded(failures.join("; "), NOTE_MAX_CHARS);
+  const running = jobs.length === 0 ? [] : [`running the previous ${jobs.join(", ")} again`];
+  const error = view.error && bounded([view.error, ...running, ...note ? [note] : []].join("; "));
+  return defined({ ...view, error, note, ...isDown && { healthy: false } });
 }
 
 /**

@@ -14,7 +14,7 @@ import type { ContainerSurvey } from "../observe/container_survey.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
-import { viewsWithChanges, withFailedReruns } from "./change_views.ts";
+import { viewsWithChanges } from "./change_views.ts";
 import type { Comebacks } from "./comebacks.ts";
 import { type DeploymentView, missedView, missingImages, type SlotFacts } from "./deployment_view.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
@@ -42,7 +42,6 @@ export function report(plan: PassPlan, parts: ReportParts): void {
   const views = viewsWithChanges(plan, { records: changes.records, trials, failureOf }, servingFacts(parts));
   const shown = comebacks.maskExpectedRestarts(views)
     .map((view) => trials.has(view.deploymentId) ? view : withMissedWindow(view, plan, parts))
-    .map((view) => withFailedReruns(view, changes.records.get(view.deploymentId)))
     .map((view) => defined({ ...view, excusedExitAt: restarts.excusedExitAtOf(view.deploymentId) }))
     .map((view) => withDownloads(view, plan, parts));
   statuses.show(shown, plan.desired.whole);
