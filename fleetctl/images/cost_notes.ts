@@ -36,12 +36,13 @@ export function costNotes(updates: readonly UpdateCost[]): string[] {
 }
 
 function layerNotes({ architecture, from }: UpdateCost, layer: CostlyLayer): string[] {
-  const { digest, downloadBytes, files, leftOut, plainBytes } = layer;
+  const { digest, downloadBytes, files, headerBytes, leftOut, plainBytes } = layer;
   const name = `the layer ${shortLayerName(digest)} of ${byteSize(plainBytes)}`;
   const subject = `From ${shortSource(from)} on ${architecture}, ${name}`;
   const verdict = leftOut === undefined
     ? `${subject} has a large delta of ${byteSize(downloadBytes)}.`
     : `${subject} has no delta, because ${LEFT_OUT[leftOut]}.`;
+  if (headerBytes > downloadBytes / 2) return [`${verdict} The names and times of its many files cost the most.`];
   if (files.length === 0) return [verdict];
   return [
     `${verdict} These files cost the most:`,
@@ -61,7 +62,7 @@ function cureFor(obstacle: Obstacle): string {
       const what = isFolder ? `the folder /${name}` : `private files such as /${name}`;
       const cure = isFolder ? "'chmod 711' on that folder" : "'chmod a+r' on those files";
       return `Devices cannot read ${what} (mode ${mode.toString(8).padStart(3, "0")}) in the older image. ` +
-        `Run ${cure} in the build step that writes the files. Updates from such an image will then be small.`;
+        `Run ${cure} before or in the build step that writes the files. Updates from such an image will then be small.`;
     }
   }
 }

@@ -31,6 +31,8 @@ export type FileCost =
 export interface DeltaCosts {
   /** The costliest files, the costliest first. */
   readonly files: readonly FileCost[];
+  /** The part of the download that no file's content explains: the archive's headers, with names and times. */
+  readonly headerBytes: number;
   /** What causes much of the cost, the costliest first. All files count, and not only the listed ones. */
   readonly obstacles: readonly Obstacle[];
 }
@@ -58,7 +60,8 @@ export async function findDeltaCosts(comparison: Comparison, signal: AbortSignal
   const minBytes = FILE_MIN_SHARE * (costliest[0]?.costBytes ?? 0);
   const files = costliest.filter(({ costBytes }) => costBytes >= minBytes)
     .map((file) => ({ ...file, costBytes: Math.round(scale * file.costBytes) }));
-  return { files, obstacles: obstacles.slice(0, OBSTACLES_LISTED_MAX) };
+  const headerBytes = Math.max(0, comparison.downloadBytes - totalBytes);
+  return { files, headerBytes, obstacles: obstacles.slice(0, OBSTACLES_LISTED_MAX) };
 }
 
 function totalOf(files: readonly FileCost[]): number {
@@ -70,7 +73,7 @@ function obstacleOf(file: FileCost): Obstacle | undefined {
   return file.cause === "new" || file.cause === "changed" ? undefined : { cause: file.cause };
 }
 
-/** Files with the same key have the same cure. All private files share one, because each alone may cost little. */
+/** Files with the same key have the same cure. Files that are private by their own mode share one key. */
 function obstacleKeyOf(file: FileCost): string {
   return file.cause === "unreadable" && file.privatePath.isFolder ? `/${file.privatePath.name}` : file.cause;
 }

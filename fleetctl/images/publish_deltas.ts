@@ -208,7 +208,7 @@ class Publisher {
   /** Publishes a layer's delta, and returns its cost. If the delta is large or left out, `details` says why. */
   async #publishLayer(lacking: ImageLayer, old: OldImage): Promise<{ cost: LayerCost; details?: DeltaCosts }> {
     if (lacking.blob.size <= SAVED_MIN_BYTES) {
-      return { cost: costOf(lacking, "small-layer"), details: { files: [], obstacles: [] } };
+      return { cost: costOf(lacking, "small-layer"), details: { files: [], headerBytes: 0, obstacles: [] } };
     }
     const layer = await this.#save(this.#target, lacking);
     const olds: SavedLayer[] = [];

@@ -167,6 +167,12 @@ Deno.test("a large delta's files are listed by cost, and a repeat says the same"
   });
 });
 
+Deno.test("a delta that consists mostly of the archive's headers says so", async () => {
+  const files = Object.fromEntries(Array.from({ length: 500 }, () => [crypto.randomUUID(), randomBytes(100)]));
+  const report = await reportFor(await layerOf(files), await layerOf({ ...files, added: randomBytes(10) }));
+  assertMatch(report, /has a large delta of .* The names and times of its many files cost the most/);
+});
+
 Deno.test("a small layer and a file that only begins like a program get no false cure", async () => {
   const small = await reportFor(...await evolvingLayers("app", 2, 1_000, 1));
   assertStringIncludes(small, "has no delta, because it is too small to gain from one.\n");
