@@ -5,6 +5,7 @@
  * @module
  */
 import { PROGRAMS } from "../../../build/programs.ts";
+import { costNotes } from "../../../fleetctl/images/cost_notes.ts";
 import { ProcessDevice } from "../../../testing/agent/agent_process.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
@@ -83,10 +84,10 @@ async function publish(registry: RealRegistry, image: string, folder: string) {
   const command = (await fromBundle("fleetctl"))(line.split(" "));
   const { updates } = JSON.parse(await runProgram("time", ["--format=%M %U", `--output=${folder}/time`, ...command]));
   const [peakKib = NaN, cpuSeconds = NaN] = (await Deno.readTextFile(`${folder}/time`)).split(" ").map(Number);
-  return { deltaKib: updates[0].deltaBytes / KIB, peakMib: peakKib / KIB, cpuSeconds };
+  return { deltaKib: updates[0].deltaBytes / KIB, peakMib: peakKib / KIB, cpuSeconds, notes: costNotes(updates) };
 }
 
-async function measure(sample: SampleName): Promise<Readings> {
+async function measure(sample: SampleName, write: (text: string) => void): Promise<Readings> {
   const pairs = await samplePairs(sample);
   const layers = (side: keyof LayerPair) => Promise.all(pairs.map((pair) => Deno.readFile(pair[side])));
   await using undo = new AsyncDisposableStack();
@@ -100,6 +101,7 @@ async function measure(sample: SampleName): Promise<Readings> {
   await podman.podman("pull", old.reference);
   const plain = await update(podman, registry, reference);
   const published = await publish(registry, reference, podman.directory);
+  for (const note of published.notes) write(`  ${note}\n`);
   const ours = await update(podman, registry, reference);
   const [compared] = ONLY_FOR_MEMORY.includes(sample) ? [] : pairs;
   const rival = (name: keyof typeof RIVALS) => compared ? rivalKib(name, compared) : NaN;
@@ -110,6 +112,7 @@ async function measure(sample: SampleName): Promise<Readings> {
     "rdiff, KiB": await rival("rdiff"),
     "xdelta3, KiB": await rival("xdelta3"),
     "our delta, KiB": published.deltaKib,
+    "our delta / plain layer": published.deltaKib / plainKib,
     "our whole pull with TLS, KiB": ours.receivedKib,
     "our whole pull / plain layer": ours.receivedKib / plainKib,
     "agent's peak, plain, MiB": plain.peakMib,
@@ -130,7 +133,7 @@ export async function benchImageDeltas(names: readonly string[], write: (text: s
   const columns: Record<string, Readings> = {};
   for (const name of samples) {
     write(`measuring ${name}\n`);
-    columns[name] = await measure(name);
+    columns[name] = await measure(name, write);
   }
   write(renderColumns("image update", columns));
   return 0;
