@@ -10,16 +10,16 @@ import type { ArchivedFile, LayerArchive } from "./layer_archive.ts";
 /** How much more similar another file must be to replace the old file of the same path. A sketch is only a sample. */
 const SAME_PATH_BONUS = 0.25;
 /** A file with an unrelated name must be this similar. With less, the matches cost more than they save. */
-const UNRELATED_SIMILARITY_MIN = 0.1;
+const UNRELATED_MIN_SHARE = 0.1;
 /**
  * A file under another path may be this many times as large as the new file. Each comparison reads the whole old file,
  * so many small files would otherwise each take the time of one large file.
  */
 const SIZE_RATIO_MAX = 32;
 /** The similarity with which a predecessor counts at least, because a sketch misses approximate matches. */
-const ASSUMED_SIMILARITY_MIN = 0.05;
+const ASSUMED_MIN_SHARE = 0.05;
 /** A changed file counts less than an unchanged one, even if its sketch has missed the change. */
-const CHANGED_SHARE_MAX = 0.9;
+const CHANGED_MAX_SHARE = 0.9;
 
 /** The old file from which a new file is rebuilt. */
 export interface Predecessor {
@@ -79,7 +79,7 @@ export function predecessorsAmong(olds: readonly ArchivedFile[]): PredecessorFin
     const closestFirst = (files: Iterable<ArchivedFile>) => [...files].sort((a, b) => distance(a) - distance(b));
     const related = nameKeysOf(file).flatMap((key) => closestFirst(neighboursBySize(byNameKey.get(key) ?? [], file)));
     const unrelated = closestFirst(bySketch.candidatesFor(file.sketch)).map(rate)
-      .filter(({ similarity }) => similarity >= UNRELATED_SIMILARITY_MIN);
+      .filter(({ similarity }) => similarity >= UNRELATED_MIN_SHARE);
     const renamed = [...related.map(rate), ...unrelated]
       .filter(({ old }) => old.sizeBytes <= SIZE_RATIO_MAX * file.sizeBytes);
     const candidates = samePath === undefined ? renamed : [rate(samePath), ...renamed];
@@ -112,7 +112,7 @@ function sharedBytes(oldLayer: LayerArchive, layer: LayerArchive): number {
     const predecessor = predecessorOf(file);
     if (predecessor === undefined) continue;
     const { old, similarity } = predecessor;
-    const share = old.sha256 === file.sha256 ? 1 : CHANGED_SHARE_MAX * Math.max(similarity, ASSUMED_SIMILARITY_MIN);
+    const share = old.sha256 === file.sha256 ? 1 : CHANGED_MAX_SHARE * Math.max(similarity, ASSUMED_MIN_SHARE);
     total += share * Math.min(old.sizeBytes, file.sizeBytes);
   }
   return total;
