@@ -56,13 +56,19 @@ function rolloutsBetween(
   records: readonly RolloutHistoryRecord[],
 ): RolloutHistoryRecord[] {
   if (destination.version === present) return [];
-  const earlier = lineageOf(records, present).slice(0, -1);
+  const earlier = lineageOf(records, present, hasFailed).slice(0, -1);
   const between = earlier.slice(earlier.findIndex(({ version }) => version === destination.version) + 1);
   // The destination's own record can have expired, so its generation must mark its place too.
   return between
     .filter(({ rollouts }) => rollouts.some(({ generation }) => generation > destination.generation))
     .flatMap(({ rollouts }) => rollouts.slice(rollouts.findLastIndex(wentBadly) + 1))
     .reverse();
+}
+
+/** Whether a version has failed. Whoever applies it again tries it once more, and does not go back to what worked. */
+function hasFailed(rollouts: readonly RolloutHistoryRecord[]): boolean {
+  const last = rollouts.at(-1);
+  return rollouts.every(({ current }) => current === 0) || last !== undefined && wentBadly(last);
 }
 
 function wentBadly({ died, heldBy = "" }: RolloutHistoryRecord): boolean {

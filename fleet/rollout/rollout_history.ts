@@ -189,12 +189,18 @@ interface Ancestor {
  *
  * @param records The history of one resource, in any order
  * @param present The version in the resource's spec, which may have no record yet. It is last in the list
+ * @param hasFailed Whether these rollouts show their version to be bad. Applying it again then undoes nothing
  */
-export function lineageOf(records: readonly RolloutHistoryRecord[], present?: string): Ancestor[] {
+export function lineageOf(
+  records: readonly RolloutHistoryRecord[],
+  present?: string,
+  hasFailed: (rollouts: readonly RolloutHistoryRecord[]) => boolean = () => false,
+): Ancestor[] {
   const lineage: Ancestor[] = [];
   const goTo = (version: string): Ancestor => {
     const ancestor = lineage.find((one) => one.version === version) ?? { version, rollouts: [] };
-    if (lineage.includes(ancestor)) lineage.length = lineage.indexOf(ancestor);
+    const index = lineage.indexOf(ancestor);
+    if (index >= 0) lineage.splice(index, hasFailed(ancestor.rollouts) ? 1 : Infinity);
     lineage.push(ancestor);
     return ancestor;
   };

@@ -70,6 +70,16 @@ for (const kind of ["release", "deployment"] as const) {
   });
 }
 
+Deno.test("trying a failed workload again does not undo the fix that has served since", async () => {
+  await using world = await withSpares("deployment");
+  await world.command("label device till-0 canary=true");
+  await change(world, "deployment", 3, NEVER_STARTS);
+  await change(world, "deployment", 4);
+  await world.run(180);
+  await change(world, "deployment", 3);
+  assertEquals(await undo(world, "deployment"), [2, "--to 4", "--to 1"]);
+});
+
 Deno.test("a canary's failure that somebody has accepted does not let undo skip the workload", async () => {
   await using world = await withSpares("deployment");
   await world.command("label device till-2 canary=true");
