@@ -16,7 +16,7 @@ const LEFT_OUT: Readonly<Record<LeftOutReason, string>> = {
 };
 
 const CAUSES: Readonly<Record<FileCost["cause"], string>> = {
-  "new": "no older file resembles it",
+  "new": "no similar file in the closest older layer",
   "changed": "changed",
   "unreadable": "devices cannot read the older file",
   "compressed-archive": "compressed",

@@ -23,7 +23,7 @@ export type Obstacle =
   | { readonly cause: CompressedContent }
   | { readonly cause: "unreadable"; readonly privatePath: PrivatePath };
 
-/** A file, and what a device downloads for it. The cause `new` means that no older file resembles it. */
+/** A file, and what a device downloads for it. The cause `new` means that it has no predecessor. */
 export type FileCost =
   & { readonly name: string; readonly costBytes: number }
   & (Obstacle | { readonly cause: "new" | "changed" });
@@ -31,7 +31,7 @@ export type FileCost =
 export interface DeltaCosts {
   /** The costliest files, the costliest first. */
   readonly files: readonly FileCost[];
-  /** The part of the download that no file's content explains: the archive's headers, with names and times. */
+  /** What the archive's headers cost, which hold the files' names and times. */
   readonly headerBytes: number;
   /** What causes much of the cost, the costliest first. All files count, and not only the listed ones. */
   readonly obstacles: readonly Obstacle[];
@@ -49,7 +49,8 @@ interface Comparison {
 
 export async function findDeltaCosts(comparison: Comparison, signal: AbortSignal): Promise<DeltaCosts> {
   const estimates = await Array.fromAsync(estimateFiles(comparison, signal));
-  const totalBytes = totalOf(estimates);
+  const headerBytes = await compressedBytes(headerOperations(comparison.layer), signal);
+  const totalBytes = totalOf(estimates) + headerBytes;
   const obstacles = [...Map.groupBy(estimates, obstacleKeyOf).values()]
     .filter((group) => totalOf(group) >= OBSTACLE_MIN_SHARE * totalBytes)
     .sort((a, b) => totalOf(b) - totalOf(a))
@@ -60,8 +61,7 @@ export async function findDeltaCosts(comparison: Comparison, signal: AbortSignal
   const minBytes = FILE_MIN_SHARE * (costliest[0]?.costBytes ?? 0);
   const files = costliest.filter(({ costBytes }) => costBytes >= minBytes)
     .map((file) => ({ ...file, costBytes: Math.round(scale * file.costBytes) }));
-  const headerBytes = Math.max(0, comparison.downloadBytes - totalBytes);
-  return { files, headerBytes, obstacles: obstacles.slice(0, OBSTACLES_LISTED_MAX) };
+  return { files, headerBytes: Math.round(scale * headerBytes), obstacles: obstacles.slice(0, OBSTACLES_LISTED_MAX) };
 }
 
 function totalOf(files: readonly FileCost[]): number {
@@ -76,6 +76,17 @@ function obstacleOf(file: FileCost): Obstacle | undefined {
 /** Files with the same key have the same cure. Files that are private by their own mode share one key. */
 function obstacleKeyOf(file: FileCost): string {
   return file.cause === "unreadable" && file.privatePath.isFolder ? `/${file.privatePath.name}` : file.cause;
+}
+
+/** Yields the operations for all of a layer's bytes that belong to no file's content. */
+async function* headerOperations(layer: LayerArchive): AsyncGenerator<Uint8Array> {
+  using archive = await Deno.open(layer.path);
+  let done = 0;
+  for (const { offset, sizeBytes } of layer.files) {
+    yield* literal(archive, { offset: done, sizeBytes: offset - done });
+    done = offset + sizeBytes;
+  }
+  yield* literal(archive, { offset: done, sizeBytes: layer.sizeBytes - done });
 }
 
 /** Yields the cost of each file that a device cannot simply copy. */

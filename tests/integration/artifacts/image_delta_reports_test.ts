@@ -162,6 +162,7 @@ Deno.test("a large delta's files are listed by cost, and a repeat says the same"
       err,
       /From agent:1 on amd64, the layer \w{12} of .* has a large delta of .* These files cost the most:/,
     );
+    assertStringIncludes(err, "/added (no similar file in the closest older layer)");
     assertStringIncludes(err, "Unpack archives in the image");
     assertEquals((await push("--from 1")).updates, updates);
   });
@@ -171,6 +172,15 @@ Deno.test("a delta that consists mostly of the archive's headers says so", async
   const files = Object.fromEntries(Array.from({ length: 500 }, () => [crypto.randomUUID(), randomBytes(100)]));
   const report = await reportFor(await layerOf(files), await layerOf({ ...files, added: randomBytes(10) }));
   assertMatch(report, /has a large delta of .* The names and times of its many files cost the most/);
+});
+
+Deno.test("the headers are not blamed for a layer that is barely too small to gain from a delta", async () => {
+  const old = randomBytes(3_000);
+  const report = await reportFor(
+    await layerOf({ app: old }),
+    await layerOf({ app: Buffer.concat([old, randomBytes(1_500)]) }),
+  );
+  assertMatch(report, /would save little\. These files cost the most:\n.*about 1\.5 KiB: \/app \(changed\)/);
 });
 
 Deno.test("a small layer and a file that only begins like a program get no false cure", async () => {
