@@ -17,7 +17,7 @@ export type AnnounceStop = (stop: PlannedStop) => Promise<boolean>;
 
 interface StopListeners {
   readonly downtimes: Pick<PlannedDowntimes, "begin">;
-  readonly restarts: Pick<RestartCounts, "ignoreNextStart">;
+  readonly restarts: Pick<RestartCounts, "forgiveCrashes" | "ignoreNextStart">;
   /** Keeps the deployment's status at `ready` until its containers are back. */
   readonly keepReady: (deploymentId: string) => void;
   /** Changes and saves a deployment's record, and returns whether the record is on disk. */
@@ -29,8 +29,9 @@ interface StopListeners {
 
 export function stopAnnouncer({ downtimes, keepReady, restarts, updateRecord }: StopListeners): AnnounceStop {
   return async (stop) => {
-    const { amendRecord, deploymentId, interruption, staysReady, stopped } = effectsOf(stop);
+    const { amendRecord, deploymentId, forgivesCrashes, interruption, staysReady, stopped } = effectsOf(stop);
     for (const { id } of stopped) restarts.ignoreNextStart(id);
+    if (forgivesCrashes) restarts.forgiveCrashes(deploymentId);
     downtimes.begin(deploymentId, interruption);
     if (staysReady) keepReady(deploymentId);
     // The record comes last, so that its write saves the downtime too.

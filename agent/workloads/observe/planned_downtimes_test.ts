@@ -325,3 +325,20 @@ for (const [change, happen] of Object.entries(CHANGES)) {
       assertEquals(world.engine.calls.slice(before).filter((call) => call === "list").length, 10);
     }));
 }
+
+test("a fix of the server is not blamed for the earlier crashes of its untouched client", async (world) => {
+  await exitFor(world, 1, "api");
+  await until(world, "ContainerRestarts");
+  const shown = world.life.shown.length;
+  world.engine.registry.set(imageOf("2"), world.clock.sleep(30_000));
+  desire(world, stack("2"));
+  await exitFor(world, 1, "api");
+  await world.clock.advance(10_000);
+  assertEquals([view(world)?.reason, view(world)?.healthy], ["Pulling", false]);
+  await until(world, "ready", 40_000);
+  assertEquals(world.life.shown.slice(shown).filter((line) => line.includes("failed")), []);
+
+  await world.clock.advance(60_000);
+  await exitFor(world, 1, "api");
+  await until(world, "ContainerRestarts", 5_000);
+});

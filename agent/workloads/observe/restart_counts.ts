@@ -54,6 +54,7 @@ interface Observation {
 }
 
 interface Watched {
+  readonly deploymentId: string;
   observation: Observation;
   /** Until when restarts from before the first poll may belong to a crash loop. */
   readonly doubtEndsMs: number;
@@ -143,7 +144,7 @@ export class RestartCounts {
         ? this.#hasUnseenExcusedExit(observation)
         : this.#count(known, observation);
       if (hasExcusedExit) this.#excusedAt.set(owner.deploymentId, instantAt(this.#clock.nowMs()));
-      watched.set(container.id, known ?? this.#beginWatching(observation));
+      watched.set(container.id, known ?? this.#beginWatching(owner.deploymentId, observation));
     }
     const deploymentIds = new Set(slots.map(({ owner }) => owner.deploymentId));
     for (const id of this.#excusedAt.keys()) if (!deploymentIds.has(id)) this.#excusedAt.delete(id);
@@ -161,7 +162,7 @@ export class RestartCounts {
     return isExcused && restarts > 0;
   }
 
-  #beginWatching(observation: Observation): Watched {
+  #beginWatching(deploymentId: string, observation: Observation): Watched {
     const { container } = observation;
     const earlier = this.#earlier.get(container.id);
     const total = earlier ? earlier.total + startsBetween(earlier, container).byPodman : container.restarts ?? 0;
@@ -169,6 +170,7 @@ export class RestartCounts {
     const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0 };
     const mayHaveCrashed = earlier !== undefined || total > 0 && !observation.isExcused;
     return {
+      deploymentId,
       observation,
       doubtEndsMs: mayHaveCrashed ? this.#clock.monotonicMs() + RESTART_STABLE_MS : 0,
       total,
@@ -261,6 +263,13 @@ export class RestartCounts {
     if (watched === undefined) return;
     watched.observation = { ...watched.observation, isDown: true };
     watched.stoppedRunS = watched.observation.container.startedAtS;
+  }
+
+  /** Stops counting the crashes of a deployment's containers so far as recent. Their totals stay. */
+  forgiveCrashes(deploymentId: string): void {
+    for (const watched of this.#watched.values()) {
+      if (watched.deploymentId === deploymentId) watched.recent = watched.backoffs = 0;
+    }
   }
 
   /** Whether the container is down and its restart delay has not ended yet. */

@@ -41,6 +41,11 @@ export interface StopEffects {
   readonly interruption: Interruption;
   /** Whether a deployment that is `ready` keeps that status until its containers are back. */
   readonly staysReady: boolean;
+  /**
+   * Set if the deployment's crashes so far no longer count. A change may replace the server that has made an untouched
+   * client crash, and must not be blamed for those crashes.
+   */
+  readonly forgivesCrashes?: true;
   /** Changes the deployment's record, for a stop that the next agent process must know about. */
   readonly amendRecord?: (record: DeploymentRecord) => DeploymentRecord;
 }
@@ -81,6 +86,7 @@ function changeEffects(change: ChangePlan): StopEffects {
     stopped,
     interruption: { kind: "containers", names: changedNames(change), alreadyStarted },
     staysReady: false,
+    forgivesCrashes: true,
     amendRecord: (record) => beginSwitch(record, workload, stopped),
   };
 }

@@ -129,9 +129,13 @@ function slotFactsDuring(
     const old = replaced.get(slot.key);
     return failureOfBoth(change, facts.failureOf(slot), old ? serving.failureOf(old) : null);
   };
+  const upcoming = changes.filter(({ deploymentId, isBlocked, slots }) =>
+    !isBlocked && !facts.trials.has(deploymentId) && slots.every((slot) => failureOf(slot) === null)
+  );
   return {
     ...serving,
     failureOf,
+    awaitsChange: ({ owner }) => upcoming.some(({ deploymentId }) => deploymentId === owner.deploymentId),
     predecessorOf: (slot) => changing.has(slot) ? replaced.get(slot.key) : undefined,
     restartsOf: (slot) => changing.has(slot) ? 0 : serving.restartsOf(slot),
     tried: (slot) => changing.has(slot) ? facts.trials.has(slot.owner.deploymentId) : serving.tried(slot),

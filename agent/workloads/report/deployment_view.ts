@@ -55,6 +55,8 @@ export interface SlotFacts {
   digestOf(container: EngineContainer): string | undefined;
   /** Given the plan for a new container, returns the plan for the old container that it replaces. */
   predecessorOf?(slot: SlotPlan): SlotPlan | undefined;
+  /** Whether the container's deployment has a change that is yet to begin, and that nothing keeps from beginning. */
+  awaitsChange?(slot: SlotPlan): boolean;
 }
 
 interface SlotView extends Pick<Problem, "serving"> {
@@ -147,7 +149,10 @@ function summarize(
         ...imageAndStart(slot, facts),
       })
     );
-  const bad = seen.find(({ view }) => view.error !== undefined);
+  // A change that is still downloading has not made any container crash, and may be the fix. `healthy` shows the crash.
+  const bad = seen.find(({ slot, view }) =>
+    view.error !== undefined && !(isCrashing(view) && facts.awaitsChange?.(slot))
+  );
   if (bad !== undefined) {
     const { error = "", reason = "ContainerFailed", serving } = bad.view;
     const failedContainer = bad.slot.owner.container;
@@ -183,6 +188,10 @@ function imageAndStart(slot: SlotPlan, facts: SlotFacts) {
     nextImage: nextImage !== image && accepts(imageReference, nextImage) ? nextImage : undefined,
     startedAt: phase === "running" && startedAtS > 0 ? new Date(startedAtS * 1_000).toISOString() : undefined,
   };
+}
+
+function isCrashing({ reason }: SlotView): boolean {
+  return reason === "ContainerRestarts" || reason === "ContainerUnhealthy";
 }
 
 function isRight({ state }: SlotView): boolean {

@@ -10,11 +10,11 @@ import { FIRST_WAVE_SIZE } from "../../../contracts/rollouts/wave_limits.ts";
 import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { rebootsOften } from "./blame_referee.ts";
-import { commandFor, type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
+import { commandFor, contentIn, type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
 import type { Machine } from "./machine.ts";
 import { HARMED_MIN } from "./plain_harm.ts";
 import { PREVIEW_S, PreviewReferee } from "./preview_referee.ts";
-import { PARTS, stackSpec, tagsAfter } from "./stack.ts";
+import { partOf, PARTS, stackSpec, tagsAfter } from "./stack.ts";
 import type { Stage } from "./stage.ts";
 import { namesOf } from "./truth.ts";
 
@@ -29,7 +29,7 @@ export class Admin {
   readonly #stage: Stage;
   /** The good contents that have finished, oldest first, and whether so many devices ran them that they became stable. */
   readonly #finished: { readonly kind: Kind; readonly content: number; readonly isSure: boolean }[] = [];
-  readonly #served: Partial<Record<Kind, number>> = {};
+  readonly #served: Partial<Record<Kind, { readonly content: number; readonly devices: number }>> = {};
   #serial = 0;
   /** When everything had last finished. */
   #finishedAtMs = 0;
@@ -69,13 +69,15 @@ export class Admin {
     referee.judgeApply(preview ?? { canaries: [], queued: 0, returning: 0, wave: 0 });
   }
 
-  /** A change of a stack replaces one part or all. A fix replaces all, because any of them may have the flaw. */
+  /** A change of a stack replaces one part or all. A fix replaces the parts that the bad change has brought. */
   async #specOf(kind: Kind, content: number): Promise<object> {
-    const { dice, truth, variant: { stack }, world } = this.#stage;
+    const { dice, variant: { stack }, world } = this.#stage;
     if (kind !== "deployment" || stack === undefined) return specOf(kind, content);
     const deployment = await world.store.get("FleetDeployment", RESOURCES.deployment.name);
-    const changed = truth.flawOf(kind) ? PARTS : dice.pick([...PARTS.map((part) => [part]), PARTS]);
-    const tags = tagsAfter(deployment?.spec.podmanV0.containers ?? [], changed, content);
+    const before = deployment?.spec.podmanV0.containers ?? [];
+    const flawed = before.filter(({ image }) => world.flaws.has(contentIn(image))).map(({ image }) => partOf(image));
+    const changed = flawed.length > 0 ? flawed : dice.pick([...PARTS.map((part) => [part]), PARTS]);
+    const tags = tagsAfter(before, changed, content);
     world.note(`the stack has the tags ${JSON.stringify(tags)}`);
     return stackSpec(stack, tags);
   }
@@ -96,13 +98,21 @@ export class Admin {
     // A bad version has served too if it spared most devices, and the admin then goes on to the one before.
     if (choice !== undefined && world.flaws.has(content)) return await this.undo(kind);
     assert(stable.includes(content), `undo went to ${kind} ${content}, and not to ${stable.join(" or ")}`);
-    const served = this.#served[kind] ?? 0;
-    assert(content >= served, `undo went to ${kind} ${content}, past ${served}, which had served the fleet`);
+    const served = this.#served[kind];
+    const online = truth.targets(kind).filter(({ isOnline }) => isOnline);
+    if (served === undefined || 2 * served.devices <= online.length) return;
+    assert(content >= served.content, `undo went to ${kind} ${content}, past ${served.content}, which had served`);
   }
 
-  /** Notes that the present contents have run on all devices in use for days, so that no undo may pass them. */
+  /**
+   * Notes that the present contents have run for days. No undo may pass them, unless as many devices have come online
+   * since.
+   */
   noteServed(kinds: readonly Kind[]): void {
-    for (const kind of kinds) this.#served[kind] = this.#stage.truth.wishes[kind]?.content ?? 0;
+    const { truth } = this.#stage;
+    for (const kind of kinds) {
+      this.#served[kind] = { content: truth.wishes[kind]?.content ?? 0, devices: truth.takers(kind).length };
+    }
   }
 
   /** From now on, upgrades that lost power must finish too. */
@@ -228,16 +238,7 @@ export class Admin {
       // A crash counts against every change that the device had taken, until somebody acts.
       const crashed = this.#stage.machines.filter(({ crashes }) => crashes.some((crash) => crash.kind === kind));
       if (crashed.length >= HARMED_MIN && this.#isBlameFair(kind)) return true;
-      // Devices that fall ill within an hour of one version, and stay ill on the next, look like a fault that was not fixed.
-      const fellIllAfterChange = (one: Machine) =>
-        truth.troubles.some(({ fromMs, machine, symptom }) =>
-          machine === one && symptom === "deployment" &&
-          truth.starts.some((start) =>
-            start.machine === one && start.kind === "deployment" && !start.wasFailing &&
-            start.atMs <= fromMs && fromMs - start.atMs <= 3_600_000
-          )
-        );
-      const looksNew = (one: Machine) => one.isUnhealthy && (fellIllAfterChange(one) || blame.forgotten.has(one));
+      const looksNew = (one: Machine) => one.isUnhealthy && (truth.fellIllAfterChange(one) || blame.forgotten.has(one));
       return kind === "deployment" && truth.failing(kind).filter(looksNew).length >= HARMED_MIN;
     }
     if (reason === "NoCanaryOnline") {

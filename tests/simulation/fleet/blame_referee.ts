@@ -114,8 +114,18 @@ export class BlameReferee {
     // A change is sent a tick before the device reads it.
     if (!(isPresent || isNamed) || fromMs < changed.fromMs - TICK_S * 1_000) return false;
     if (symptom === "silence") return this.#onlineMs(machine, changed.untilMs, fromMs) <= HOUR_MS;
-    const wasBroken = machine.isUnhealthy ? !this.#truth.isNewlyUnhealthy(machine) : !machine.canDownload;
+    const wasBroken = machine.isUnhealthy ? !this.#looksHarmed(machine) : !machine.canDownload;
     return symptom === kind && (kind === "release" || !wasBroken);
+  }
+
+  /**
+   * Whether an unhealthy device looks like a victim of its workload. A change that leaves a stack's unhealthy client
+   * alone is not rolled back, so a device that an earlier change seems to have harmed then stays ill on the present one.
+   */
+  #looksHarmed(machine: Machine): boolean {
+    const truth = this.#truth;
+    const hasKeptChange = truth.takers("deployment").includes(machine);
+    return truth.isNewlyUnhealthy(machine) || hasKeptChange && truth.fellIllAfterChange(machine);
   }
 
   /** For how long a device was online between two times. */

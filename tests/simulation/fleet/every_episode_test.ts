@@ -2,3 +2,6 @@ import { testSeeds } from "./test_seeds.ts";
 
 // Between them, these seeds tell every episode. They take two minutes, so the default run leaves this file out.
 testSeeds([...Array(41).keys(), 41, 43, 44, 57, 60, 61, 71, 76, 83, 93, 94, 97]);
+
+// A release of only the server was blamed for the earlier failures of its client.
+testSeeds([7033]);

@@ -175,6 +175,20 @@ export class Truth {
     return machine.isUnhealthy && start?.wasFailing === false;
   }
 
+  /**
+   * Whether it began to fail within an hour of a workload that it took while it was well. If it stays ill on the next
+   * workload, that looks like a fault that was not fixed.
+   */
+  fellIllAfterChange(one: Machine): boolean {
+    return this.troubles.some(({ fromMs, machine, symptom }) =>
+      machine === one && symptom === "deployment" &&
+      this.starts.some((start) =>
+        start.machine === one && start.kind === "deployment" && !start.wasFailing &&
+        start.atMs <= fromMs && fromMs - start.atMs <= 3_600_000
+      )
+    );
+  }
+
   lacksSecret({ id, secret, traits }: Machine): boolean {
     const { secrets } = this.#world;
     return !traits.isOld && secret !== (secrets.get(`--device ${id}`) ?? secrets.get(GROUP));
