@@ -102,7 +102,7 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
       EXEC_PLUGINS,
       // A backup checks the free space.
       "--allow-sys=statfs",
-      `--allow-env=FLEETCTL_*,KUBECONFIG,HOME,SSL_CERT_FILE,SSL_CERT_DIR,TERM,USER,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
+      `--allow-env=FLEETCTL_*,KUBECONFIG,HOME,SSL_CERT_FILE,SSL_CERT_DIR,TERM,TMPDIR,USER,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
     ],
     v8Flags: [],
   },

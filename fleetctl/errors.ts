@@ -8,6 +8,7 @@ import { joined } from "../fleet/display/format.ts";
 import { BusConnectError, type ConnectStep, ServerFullError, ServerStorageError } from "../lib/bus/bus_error.ts";
 import type { BusAuth } from "../lib/bus/nats_settings.ts";
 import { ReadOnlyError } from "../lib/bus/read_only.ts";
+import { isCertificateError } from "../lib/http/fetch_error.ts";
 import { EXIT_CODES } from "../lib/program.ts";
 import { shell } from "../lib/shell_command.ts";
 import { type ConnectionSettings, secretFileOf } from "./connection/settings.ts";
@@ -49,7 +50,10 @@ export const EXIT_MEANINGS: readonly (readonly [ExitCode, string])[] = [
   ],
   [EXIT.refused, "login refused or permission denied"],
   [EXIT.badDocument, "invalid manifest; nothing was applied"],
-  [EXIT.artifactRefused, "a device would reject the artifact"],
+  [
+    EXIT.artifactRefused,
+    "a device would reject the artifact, or a server lacks an artifact or image, or refuses to store it",
+  ],
   [EXIT.blocked, "a release or deployment is held, paused or stuck, or a task has ended without meeting the condition"],
   [EXIT.unfinished, "a wait timed out, or a rollout, revocation, replacement or server migration is unfinished"],
   [EXIT.urgent, "status found something that needs a person now"],
@@ -170,7 +174,10 @@ function otherExitCode({ code, failureClass }: FleetError): ExitCode {
 }
 
 function connectionHints(error: FleetError, settings: ConnectionSettings | undefined): string[] | undefined {
-  if (error.code === "E_FETCH_TLS") return ["if the server uses a private CA, pass it with --registry-ca-file"];
+  if (isCertificateError(error)) return ["if the server uses a private CA, pass it with --registry-ca-file"];
+  if (error.code === "E_FETCH_TLS") {
+    return ["the server must use HTTPS; check that this port does not serve plain HTTP"];
+  }
   if (error instanceof ServerStorageError) {
     return error.isDiskFull
       ? ["free space on the disk of the NATS server's store_dir, or enlarge that disk"]

@@ -3,18 +3,22 @@
  *
  * @module
  */
+import { tmpdir } from "node:os";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { managedPaths } from "../../contracts/core/managed_paths.ts";
+import { tempFolderError } from "../../lib/temp_folder_error.ts";
 import { numberedTempDir } from "../../testing/temp_files.ts";
 import { UNIX_SOCKET_PATH_MAX_BYTES } from "../../updater/socket/request_server.ts";
 
 /**
  * Makes a fresh directory in the temporary folder. Under an earlier run's name, the programs are already in Deno's cache.
  *
- * @throws {FleetError} `E_USAGE` when its path is too long for the sockets in it
+ * @throws {FleetError} `E_USAGE` when it cannot be made, or its path is too long for the sockets in it
  */
 export async function makeDemoDirectory(): Promise<string> {
-  const directory = await numberedTempDir("fleet-demo");
+  const directory = await numberedTempDir("fleet-demo").catch((error) => {
+    throw tempFolderError(tmpdir(), error);
+  });
   const { updaterSocket, repairSocket, notifySocket } = managedPaths(`${directory}/d9`);
   const encoder = new TextEncoder();
   const longest = Math.max(...[updaterSocket, repairSocket, notifySocket].map((path) => encoder.encode(path).length));

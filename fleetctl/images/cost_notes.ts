@@ -5,6 +5,7 @@
  */
 import { byteSize } from "../../fleet/display/format.ts";
 import type { FileCost, Obstacle } from "./delta_costs.ts";
+import type { PrivatePath } from "./layer_archive.ts";
 import { type CostlyLayer, DELTA_MAX_BYTES, type LeftOutReason, type UpdateCost } from "./publish_deltas.ts";
 import { shortLayerName } from "./remote_image.ts";
 
@@ -57,12 +58,24 @@ function cureFor(obstacle: Obstacle): string {
     case "compressed-archive":
       return "A small change alters most of a compressed file. Unpack archives in the image, including those inside " +
         "other archives, or create them without compression.";
-    case "unreadable": {
-      const { isFolder, mode, name } = obstacle.privatePath;
-      const what = isFolder ? `the folder /${name}` : `private files such as /${name}`;
-      const cure = isFolder ? "'chmod 711' on that folder" : "'chmod a+r' on those files";
-      return `Devices cannot read ${what} (mode ${mode.toString(8).padStart(3, "0")}) in the older image. ` +
-        `Run ${cure} before or in the build step that writes the files. Updates from such an image will then be small.`;
-    }
+    case "unreadable":
+      return cureForPrivate(obstacle.privatePaths);
   }
+}
+
+function cureForPrivate(paths: readonly PrivatePath[]): string {
+  const folderCount = paths.filter(({ isFolder }) => isFolder).length;
+  const cures: string[] = [];
+  if (folderCount > 0) cures.push(`'chmod 711' on ${folderCount === 1 ? "that folder" : "those folders"}`);
+  if (folderCount < paths.length) cures.push("'chmod a+r' on those files");
+  return `Devices cannot read ${paths.map(describePrivate).join(" and ")} in the older image. ` +
+    `Run ${cures.join(" and ")} before or in the build step that writes the files. ` +
+    "Updates from such an image will then be small.";
+}
+
+/** Only the outermost folder is the same for all files. The other paths are examples. */
+function describePrivate({ isFolder, mode, name }: PrivatePath, index: number): string {
+  const path = `/${name} (mode ${mode.toString(8).padStart(3, "0")})`;
+  if (!isFolder) return `private files such as ${path}`;
+  return index === 0 ? `the folder ${path}` : `private folders such as ${path}`;
 }

@@ -21,7 +21,7 @@ const OBSTACLE_MIN_SHARE = 0.1;
 /** Something in an image that makes deltas large, and that the image's author can remove. */
 export type Obstacle =
   | { readonly cause: CompressedContent }
-  | { readonly cause: "unreadable"; readonly privatePath: PrivatePath };
+  | { readonly cause: "unreadable"; readonly privatePaths: readonly PrivatePath[] };
 
 /** A file, and what a device downloads for it. The cause `new` means that it has no predecessor. */
 export type FileCost =
@@ -54,7 +54,7 @@ export async function findDeltaCosts(comparison: Comparison, signal: AbortSignal
   const obstacles = [...Map.groupBy(estimates, obstacleKeyOf).values()]
     .filter((group) => totalOf(group) >= OBSTACLE_MIN_SHARE * totalBytes)
     .sort((a, b) => totalOf(b) - totalOf(a))
-    .flatMap(([first]) => first && obstacleOf(first) || []);
+    .flatMap((group) => obstacleOf(group) ?? []);
   // A file compresses worse alone than in the stream, so the estimates can add up to more than the download.
   const scale = Math.min(1, comparison.downloadBytes / totalBytes);
   const costliest = estimates.sort((a, b) => b.costBytes - a.costBytes).slice(0, FILES_LISTED_MAX);
@@ -68,14 +68,39 @@ function totalOf(files: readonly FileCost[]): number {
   return files.reduce((total, { costBytes }) => total + costBytes, 0);
 }
 
-function obstacleOf(file: FileCost): Obstacle | undefined {
-  if (file.cause === "unreadable") return { cause: file.cause, privatePath: file.privatePath };
-  return file.cause === "new" || file.cause === "changed" ? undefined : { cause: file.cause };
+/** The obstacle of files that have the same key. */
+function obstacleOf(files: readonly FileCost[]): Obstacle | undefined {
+  const cause = files[0]?.cause;
+  if (cause === "unreadable") return { cause, privatePaths: pathsToOpen(files) };
+  return cause === undefined || cause === "new" || cause === "changed" ? undefined : { cause };
 }
 
-/** Files with the same key have the same cure. Files that are private by their own mode share one key. */
+/**
+ * The private folder that these files share, an example of a private folder inside it, and one of a private file. Each is
+ * listed only if its kind hides much of the cost, so that nobody is told to open up one small secret.
+ */
+function pathsToOpen(files: readonly FileCost[]): PrivatePath[] {
+  const kinds: ((paths: readonly PrivatePath[]) => PrivatePath | undefined)[] = [
+    (paths) => paths.find(({ isFolder }) => isFolder),
+    (paths) => paths.slice(1).find(({ isFolder }) => isFolder),
+    (paths) => paths.find(({ isFolder }) => !isFolder),
+  ];
+  return kinds.flatMap((findIn) => {
+    const hidden = files.filter((file) => findIn(privatePathsOf(file))).sort((a, b) => b.costBytes - a.costBytes);
+    const [costliest] = hidden;
+    if (costliest === undefined || totalOf(hidden) < OBSTACLE_MIN_SHARE * totalOf(files)) return [];
+    return findIn(privatePathsOf(costliest)) ?? [];
+  });
+}
+
+function privatePathsOf(file: FileCost): readonly PrivatePath[] {
+  return file.cause === "unreadable" ? file.privatePaths : [];
+}
+
+/** Files with the same key have the same cure. Files that are private only by their own mode share one key. */
 function obstacleKeyOf(file: FileCost): string {
-  return file.cause === "unreadable" && file.privatePath.isFolder ? `/${file.privatePath.name}` : file.cause;
+  const [outermost] = privatePathsOf(file);
+  return outermost?.isFolder ? `/${outermost.name}` : file.cause;
 }
 
 /** Yields the operations for all of a layer's bytes that belong to no file's content. */
@@ -94,7 +119,7 @@ async function* estimateFiles({ layer, olds, source }: Comparison, signal: Abort
   using archive = await Deno.open(layer.path);
   using oldArchive = source && await Deno.open(source.path);
   const predecessorOf = source && predecessorsIn(source);
-  const privateFiles = olds.flatMap(({ files }) => files.filter(({ privatePath }) => privatePath !== undefined));
+  const privateFiles = olds.flatMap(({ files }) => files.filter(({ privatePaths }) => privatePaths.length > 0));
   const privatePredecessorOf = predecessorsAmong(privateFiles);
   for (const file of layer.files) {
     const predecessor = predecessorOf?.(file);
@@ -103,20 +128,20 @@ async function* estimateFiles({ layer, olds, source }: Comparison, signal: Abort
       ? changeOperations({ oldArchive, predecessor: predecessor.old, archive, file }, { signal })
       : literal(archive, file);
     const cost = { name: file.name, costBytes: await compressedBytes(operations, signal) };
-    const privatePath = privatePathOf(file, predecessor, privatePredecessorOf);
-    if (privatePath !== undefined) yield { ...cost, cause: "unreadable", privatePath };
+    const privatePaths = pathsHidingPredecessor(file, predecessor, privatePredecessorOf);
+    if (privatePaths.length > 0) yield { ...cost, cause: "unreadable", privatePaths };
     else yield { ...cost, cause: await compressedContentOf(archive, file) ?? (predecessor ? "changed" : "new") };
   }
 }
 
-/** The path whose permissions hide a better predecessor than the one that the delta uses, if any. */
-function privatePathOf(
+/** The paths whose permissions hide a better predecessor than the one that the delta uses. */
+function pathsHidingPredecessor(
   file: ArchivedFile,
   used: Predecessor | undefined,
   privatePredecessorOf: PredecessorFinder,
-): PrivatePath | undefined {
+): readonly PrivatePath[] {
   const hidden = privatePredecessorOf(file);
-  return hidden !== undefined && hidden.similarity > (used?.similarity ?? 0) ? hidden.old.privatePath : undefined;
+  return hidden !== undefined && hidden.similarity > (used?.similarity ?? 0) ? hidden.old.privatePaths : [];
 }
 
 async function compressedBytes(operations: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<number> {

@@ -123,7 +123,7 @@ Deno.test("a delta starts only from files that the agent can read after rootless
   const { files } = await listArchive(`${temp.dir}/layer.tar`, signal);
   assertEquals(files.length, 6);
   assertEquals(files.filter(({ isReadable }) => isReadable).map(({ name }) => name), ["public", "roots"]);
-  assertEquals(files.flatMap(({ privatePath }) => privatePath ?? []), [
+  assertEquals(files.flatMap(({ privatePaths }) => privatePaths), [
     { name: "closed", isFolder: true, mode: 0o700 },
     { name: "private", isFolder: false, mode: 0o700 },
   ]);

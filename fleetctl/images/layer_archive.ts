@@ -37,8 +37,8 @@ export interface ArchivedFile extends Extent {
   readonly sketch: ContentSketch;
   /** Whether the agent can read this content under this name, once Podman has unpacked the layer. */
   readonly isReadable: boolean;
-  /** The outermost path whose permissions make this file unreadable, if any. */
-  readonly privatePath: PrivatePath | undefined;
+  /** The paths whose permissions make this file unreadable, the outermost first. */
+  readonly privatePaths: readonly PrivatePath[];
 }
 
 export interface LayerArchive {
@@ -157,16 +157,23 @@ function isUsableName(name: string): boolean {
   return isUtf8 && isDeltaPath(name) && Buffer.byteLength(name) <= DELTA_PATH_MAX_BYTES;
 }
 
-function accessTo(file: Entry, unpacked: ReadonlyMap<string, Entry>): Pick<ArchivedFile, "isReadable" | "privatePath"> {
-  const unreachable = { isReadable: false, privatePath: undefined };
+function accessTo(
+  file: Entry,
+  unpacked: ReadonlyMap<string, Entry>,
+): Pick<ArchivedFile, "isReadable" | "privatePaths"> {
+  const unreachable = { isReadable: false, privatePaths: [] };
   if (!isUsableName(file.name) || unpacked.get(file.name) !== file) return unreachable;
-  let closed = permits(file, PERMISSION.read) ? undefined : file;
+  const closed = permits(file, PERMISSION.read) ? [] : [file];
   for (let path = dirname(file.name); path !== "."; path = dirname(path)) {
     const folder = unpacked.get(path);
     if (folder === undefined) continue;
     if (folder.type !== TYPE.folder) return unreachable;
-    if (!permits(folder, PERMISSION.search)) closed = folder;
+    if (!permits(folder, PERMISSION.search)) closed.unshift(folder);
   }
-  const privatePath = closed && { name: closed.name, isFolder: closed !== file, mode: closed.mode & 0o777 };
-  return { isReadable: closed === undefined, privatePath };
+  const privatePaths = closed.map(({ mode, name, type }) => ({
+    name,
+    isFolder: type === TYPE.folder,
+    mode: mode & 0o777,
+  }));
+  return { isReadable: closed.length === 0, privatePaths };
 }

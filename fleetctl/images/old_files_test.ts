@@ -18,7 +18,7 @@ class CountingSketch extends ContentSketch {
 function archived({ content, name }: Chunk): ArchivedFile {
   const sketch = new CountingSketch();
   sketch.update(content);
-  const access = { isReadable: true, privatePath: undefined };
+  const access = { isReadable: true, privatePaths: [] };
   return { name, offset: 0, sizeBytes: content.length, sha256: sha256Hex(content), sketch, ...access };
 }
 

@@ -29,6 +29,7 @@ import { encodeDelta } from "./encode_delta.ts";
 import { type LayerArchive, listArchive } from "./layer_archive.ts";
 import { closestLayer } from "./old_files.ts";
 import { type ImageLayer, type PlatformImage, type RemoteImage, shortLayerName } from "./remote_image.ts";
+import { inScratchFolder } from "./scratch_folder.ts";
 
 /** Maximum size of a delta, in bytes: it is uploaded from memory. */
 export const DELTA_MAX_BYTES = 256 * 1_024 * 1_024;
@@ -92,31 +93,37 @@ export function isLarge(deltaBytes: number, layerBytes: number): boolean {
  * Publishes the deltas for each architecture, and keeps those that the image already has. Skips the older images that the
  * registry does not have, because a retention rule can delete an image that devices still run.
  *
- * @throws {FleetError} `E_FETCH_*`, also if the registry has none of the older images; `E_USAGE` if an older image
- * shares no architecture with the new one
+ * @param tempDir Where to unpack layers, if not in the system's temporary folder
+ * @throws {FleetError} `E_FETCH_*`; `E_USAGE` if an older image shares no architecture with the new one, or the
+ * temporary folder is unusable
  */
 export async function publishDeltas(
   target: RemoteImage,
   sources: readonly RemoteImage[],
+  tempDir: string | undefined,
   report: ProgressReporter,
 ): Promise<PublishedDeltas> {
-  const images = await target.platforms();
+  const images = await readNewImages(target);
   const { missing, olds } = await readOldImages(sources, images.map(({ architecture }) => architecture));
-  if (olds.length === 0) {
-    const problem = `the registry does not have ${missing.join(" or ")} (status 404), so no --from is left`;
-    throw fetchError(target.run, "E_FETCH_STATUS", problem, "policy");
-  }
   const costs: UpdateCost[] = [];
+  if (olds.length === 0) return { updates: costs, missing };
   for (const image of images) {
-    const folder = await Deno.makeTempDir({ prefix: "fleetctl-deltas-" });
-    try {
+    await inScratchFolder(tempDir, async (folder) => {
       const publisher = new Publisher(target, image, folder, (detail) => report(`${image.architecture}: ${detail}`));
       costs.push(...await publisher.publish(olds.filter(({ architecture }) => architecture === image.architecture)));
-    } finally {
-      await Deno.remove(folder, { recursive: true });
-    }
+    });
   }
   return { updates: costs, missing };
+}
+
+async function readNewImages(target: RemoteImage): Promise<PlatformImage[]> {
+  try {
+    return await target.platforms();
+  } catch (error) {
+    if (!(error instanceof NotFoundError)) throw error;
+    const problem = "the registry does not have that image (status 404); push it first";
+    throw fetchError(target.run, "E_FETCH_STATUS", problem, "policy");
+  }
 }
 
 /** Reads the older images for these architectures, and names those that the registry does not have. */

@@ -8,11 +8,12 @@ import { image as imageName } from "../../../contracts/containers/image_referenc
 import { registryOf } from "../../../contracts/containers/secrets.ts";
 import type { Column } from "../../../fleet/display/blocks.ts";
 import { byteSize } from "../../../fleet/display/format.ts";
+import { fetchError } from "../../../lib/http/fetch_error.ts";
 import { normalizeReference } from "../../../lib/oci/image_name.ts";
-import { printableJson } from "../../../lib/printable.ts";
+import { printable, printableJson } from "../../../lib/printable.ts";
 import { collect, decodeArgument, type OutputOptions } from "../../arguments.ts";
 import { type RegistryFlags, withRegistryAccess } from "../../artifacts/registry_access.ts";
-import { EXIT, type ExitCode } from "../../errors.ts";
+import { EXIT, type ExitCode, HintedError } from "../../errors.ts";
 import { costNotes, shortSource } from "../../images/cost_notes.ts";
 import { publishDeltas, type UpdateCost } from "../../images/publish_deltas.ts";
 import { RemoteImage } from "../../images/remote_image.ts";
@@ -31,7 +32,8 @@ const CONDITIONS = "A device uses deltas only if its deployment names the image 
 const PUSH_HELP = `${EXAMPLES}
 
 Run it after you push an image, and before you deploy it. You can safely repeat it.
-It skips a --from that the registry does not have, and fails if none is left.
+The registry must use HTTPS. A --from that it does not have is skipped. If none is left,
+the exit code is 8, unless you pass --allow-missing-from.
 ${CONDITIONS}
 
 It reads the same variables as 'fleetctl artifact push'.`;
@@ -39,6 +41,7 @@ It reads the same variables as 'fleetctl artifact push'.`;
 interface PushDeltasOptions extends OutputOptions, RegistryFlags {
   readonly image: string;
   readonly from: readonly string[];
+  readonly allowMissingFrom?: boolean;
 }
 
 const COLUMNS: readonly Column<UpdateCost>[] = [
@@ -56,6 +59,7 @@ export function addImage(root: Command, runner: CommandRunner): void {
     .description("publish deltas, so that devices download only what has changed")
     .argument("<image>", "the new image, with its registry")
     .requiredOption("--from <image>", "an older tag, or image in the same registry; required, repeatable", collect)
+    .option("--allow-missing-from", "succeed even if the registry has none of the --from images")
     .addHelpText("after", PUSH_HELP);
   addCommonOptions(addLoginOptions(push)).action((name: string, options: PushDeltasOptions) => {
     const image = decodeArgument(push, () => imageName(name, "IMAGE"));
@@ -69,7 +73,11 @@ function olderImage(command: Command, image: string, given: string): string {
   const repository = image.replace(/[:@][^/]*$/, "");
   const separator = given.startsWith("sha256:") ? "@" : ":";
   const name = given.includes("/") ? given : repository + separator + given;
-  const older = decodeArgument(command, () => imageName(name, "--from"));
+  const isShortName = name !== given && separator === ":" && /[:@]/.test(given);
+  const advice = `--from is ${
+    printable(given)
+  }; give the tag or digest alone, or the full name, as in ${repository}:TAG`;
+  const older = decodeArgument(command, () => imageName(name, "--from"), (message) => isShortName ? advice : message);
   // The command has one login, which must not be sent to another registry.
   if (registryOf(normalizeReference(older)) !== registryOf(normalizeReference(image))) {
     command.error(`--from is in ${registryOf(older)}, must be in the new image's registry ${registryOf(image)}`);
@@ -79,19 +87,32 @@ function olderImage(command: Command, image: string, given: string): string {
 
 async function pushDeltasCommand(options: PushDeltasOptions, world: FleetctlWorld): Promise<ExitCode> {
   const { environment, signal, terminal } = world;
-  const { from, image, output } = options;
+  const { allowMissingFrom, from, image, output } = options;
   const { missing, updates } = await withRegistryAccess(options, environment, registryOf(image), async (access) => {
     using opened = new DisposableStack();
     const target = opened.use(new RemoteImage(image, access, "pull,push", signal));
     const sources = from.map((name) => opened.use(new RemoteImage(name, access, "pull", signal)));
-    return await withProgress(terminal, "deltas", (report) => publishDeltas(target, sources, report));
+    const tempDir = environment("TMPDIR");
+    return await withProgress(terminal, "deltas", (report) => publishDeltas(target, sources, tempDir, report));
   });
+  if (updates.length === 0 && !allowMissingFrom) throw noSourceError(image, missing);
   const result = { image, updates, missing };
-  await terminal.out(output === "json" ? printableJson(result) : renderTable(COLUMNS, updates, terminal));
+  if (output === "json") await terminal.out(printableJson(result));
+  else if (updates.length > 0) await terminal.out(renderTable(COLUMNS, updates, terminal));
   for (const name of missing) {
-    await note(terminal, `warning: the registry does not have ${name}, so no deltas from it were published`);
+    await note(
+      terminal,
+      `warning: the registry does not have ${name}, so devices that run it will pull the whole image`,
+    );
   }
   for (const line of costNotes(updates)) await note(terminal, line);
-  await note(terminal, CONDITIONS.replace("\n", " "));
+  if (updates.some(({ deltas }) => deltas > 0)) await note(terminal, CONDITIONS.replace("\n", " "));
   return EXIT.ok;
+}
+
+function noSourceError(image: string, missing: readonly string[]): HintedError {
+  const problem = `the registry does not have ${missing.join(" or ")} (status 404), so no --from is left`;
+  const error = fetchError({ shownUrl: image, action: "publish deltas for" }, "E_FETCH_STATUS", problem, "policy");
+  const hint = "you can still deploy, and devices will pull the whole image; in a pipeline, pass --allow-missing-from";
+  return new HintedError(error, hint);
 }

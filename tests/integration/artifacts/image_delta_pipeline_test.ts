@@ -68,6 +68,16 @@ Deno.test({
     assertEquals(await run(STEP), { code: EXIT.ok, out: "", err: "" });
 
     await addDevice(fleet, "cleaned-up", { image: `${repository}:0` });
+    const withoutDeltas = await run(STEP);
+    assertEquals([withoutDeltas.code, withoutDeltas.out], [EXIT.ok, ""], withoutDeltas.err);
+    assertMatch(withoutDeltas.err, /^fleetctl: warning: .*:0, so devices that run it will pull the whole image\n$/);
+    const unpushed = await run(`TAG=5\n${STEP}`);
+    assertEquals(unpushed.code, EXIT.artifactRefused);
+    assertStringIncludes(
+      unpushed.err,
+      `${repository}:5: the registry does not have that image (status 404); push it first`,
+    );
+
     await addDevice(fleet, "pinned", { image: `${repository}@${digests[0]}` });
     await addDevice(fleet, "changing", { image: `${repository}:2`, nextImage: `${repository}:3` });
     await addDevice(fleet, "settled", { image: `${repository}:2` });
@@ -75,6 +85,9 @@ Deno.test({
     assertEquals(published.code, EXIT.ok, published.err);
     assertMatch(published.out, /^FROM .*\napi:2 +\w+ +1\/1 .*\napi:3 +\w+ +1\/1 .*\napi@sha256:\w+ +\w+ +1\/1 .*\n$/);
     assertStringIncludes(published.err, `warning: the registry does not have ${repository}:0`);
+    const absent = await run(STEP.replace("fleetctl image", "TMPDIR=$HOME/absent fleetctl image"));
+    assertEquals(absent.code, EXIT.usage, absent.err);
+    assertMatch(absent.err, /^fleetctl: Cannot use the temporary folder \S+\/absent: it does not exist; .*\n$/);
 
     await fleet.file(".docker/config.json", JSON.stringify({ credHelpers: { [registry.host]: "pass" } }));
     const refused = await run(STEP);
@@ -83,5 +96,7 @@ Deno.test({
     assertNotMatch(refused.err, /--registry-auth-file/);
     const helped = await run(ASK_HELPER + STEP.replace(/--registry-auth-file \S+/, ""));
     assertEquals([helped.code, helped.out], [EXIT.ok, published.out], helped.err);
+    const withoutLogin = await run(`${ASK_HELPER.replace("echo registry.example", "echo unknown")}echo continued`);
+    assertEquals([withoutLogin.code, withoutLogin.out], [1, ""]);
   },
 });

@@ -18,7 +18,7 @@ import { withArtifactWorld } from "./installing_device.ts";
 /** A registry in memory, in which the tags 1, 2 and so on name images of one layer each. */
 interface DeltaWorld {
   readonly registry: UploadRegistry;
-  push(options: string): Promise<{ code: number; err: string; updates: UpdateCost[] }>;
+  push(options: string, tempDir?: string): Promise<{ code: number; err: string; updates: UpdateCost[] }>;
 }
 
 function storeImage(registry: UploadRegistry, tag: string, layer: Uint8Array): void {
@@ -41,8 +41,9 @@ function withImages(layers: readonly Uint8Array[], test: (world: DeltaWorld) => 
     await using server = Deno.serve(listen, (request) => registry.answer(request));
     const command =
       `image push-deltas 127.0.0.1:${server.addr.port}/agent:${layers.length} --registry-ca-file ${caFile}`;
-    const push = async (options: string) => {
-      const { code, err, out } = await fleetctl(`${command} -o json ${options}`);
+    const push = async (options: string, tempDir?: string) => {
+      const environment = (name: string) => name === "TMPDIR" ? tempDir : undefined;
+      const { code, err, out } = await fleetctl(`${command} -o json ${options}`, { environment });
       return { code, err, updates: code === EXIT.ok ? JSON.parse(out).updates : [] };
     };
     await test({ registry, push });
@@ -61,11 +62,11 @@ async function reportFor(...layers: Uint8Array[]): Promise<string> {
 }
 
 /** Two layers of a user's home folder, with 20 files of which each gains a byte. */
-async function homeLayers(folderMode: string, fileMode: string): Promise<Uint8Array[]> {
+async function homeLayers(folderMode: string, fileMode: string, homeMode = "755"): Promise<Uint8Array[]> {
   await using temp = await tempFolder();
   const contents = Array.from({ length: 20 }, () => randomBytes(5_000));
   const script =
-    `chmod ${fileMode} home/app/*; chmod 755 home; chmod ${folderMode} home/app; tar --owner=1000 -cf layer home`;
+    `chmod ${fileMode} home/app/*; chmod ${homeMode} home; chmod ${folderMode} home/app; tar --owner=1000 -cf layer home`;
   const layers: Uint8Array[] = [];
   for (const start of ["", "x"]) {
     const files = contents.map((content, index) => [`home/app/${index}`, Buffer.concat([Buffer.from(start), content])]);
@@ -114,6 +115,46 @@ Deno.test("the other deltas are published if a --from has lost its tag, or an in
     assert([...registry.stored.keys()].some((tag) => tag.startsWith("delta-")));
   }));
 
+Deno.test("without any --from, the command fails unless that is allowed, and says that deploying is safe", async () =>
+  withImages(await evolvingLayers("app", 1, 1_000, 0), async ({ push }) => {
+    const { code, err } = await push("--from gone");
+    assertEquals(code, EXIT.artifactRefused);
+    assertMatch(err, /you can still deploy, and devices will pull the whole image; .* --allow-missing-from/);
+    const allowed = await push("--from gone --allow-missing-from");
+    assertEquals([allowed.code, allowed.updates], [EXIT.ok, []]);
+  }));
+
+Deno.test("a TMPDIR that is a file is named", async () =>
+  withImages(await evolvingLayers("app", 2, 1_000, 1), async ({ push }) => {
+    await using temp = await tempFolder();
+    await Deno.writeTextFile(`${temp.dir}/file`, "");
+    const { code, err } = await push("--from 1", `${temp.dir}/file`);
+    assertEquals(code, EXIT.usage);
+    assertStringIncludes(err, `the temporary folder ${temp.dir}/file: it is not a folder`);
+  }));
+
+Deno.test("a registry with plain HTTP is told to use HTTPS, and only a refused certificate leads to the CA option", () =>
+  withArtifactWorld(async ({ authority }) => {
+    const listen = { hostname: "127.0.0.1", port: 0, onListen: () => {} };
+    await using plain = Deno.serve(listen, () => new Response());
+    await using untrusted = Deno.serve({ ...listen, ...await authority.issue() }, () => new Response());
+    const pushTo = (port: number) => fleetctl(`image push-deltas 127.0.0.1:${port}/web:2 --from 1`);
+    const [http, https] = await Promise.all([pushTo(plain.addr.port), pushTo(untrusted.addr.port)]);
+    assertEquals([http.code, https.code], [EXIT.unreachable, EXIT.unreachable]);
+    assertStringIncludes(http.err, "must use HTTPS");
+    assertNotMatch(http.err, /--registry-ca-file/);
+    assertStringIncludes(https.err, "--registry-ca-file");
+  }));
+
+Deno.test("a --from as the table shortens it is refused with the forms that work", () =>
+  withImages([], async ({ push }) => {
+    for (const from of ["agent:1", "agent@sha256:0123456789ab"]) {
+      const { code, err } = await push(`--from ${from}`);
+      assertEquals(code, EXIT.usage);
+      assertStringIncludes(err, `--from is ${from}; give the tag or digest alone, or the full name, as in 127.0.0.1:`);
+    }
+  }));
+
 Deno.test("with immutable tags, a repeat succeeds, and another --from fails with the cure", async () =>
   withImages(await evolvingLayers("app", 3, 100_000, 100), async ({ push, registry }) => {
     registry.rules = { immutableTagStatus: 400 };
@@ -140,6 +181,19 @@ Deno.test("a private folder or file is named, and its cure makes the delta small
     /such as \/home\/app\/\d+ \(mode 600\).* 'chmod a\+r'/,
   );
   assertNotMatch(await reportFor(...await homeLayers("711", "644")), /the layer/);
+});
+
+Deno.test("private folders and the private files in them get their cures at once", async () => {
+  assertMatch(
+    await reportFor(...await homeLayers("700", "600")),
+    /the folder \/home\/app \(mode 700\) and private files .* 'chmod 711' on that folder and 'chmod a\+r' on those files/,
+  );
+  const nested = await reportFor(...await homeLayers("700", "644", "750"));
+  assertMatch(
+    nested,
+    /the folder \/home \(mode 750\) and private folders such as \/home\/app .* on those folders before/,
+  );
+  assertNotMatch(nested, /a\+r/);
 });
 
 Deno.test("a large delta's files are listed by cost, and a repeat says the same", async () => {
@@ -189,7 +243,7 @@ Deno.test("a small layer and a file that only begins like a program get no false
   const program = () => layerOf({ app: Buffer.concat([Buffer.from("\x7fELF\x02\x01"), randomBytes(20_000)]) });
   assertMatch(
     await reportFor(await program(), await program()),
-    /would save little.*\n.*\/app \(changed\)\n.*A device uses/,
+    /would save little.*\n.*\/app \(changed\)\n$/,
   );
 });
 
