@@ -49,7 +49,9 @@ find . -name '*.deb' | while IFS= read -r package; do
   dpkg-deb --field "$package" Package >/dev/null 2>&1 || die "cannot use $PWD/${package#./}: it is not a Debian package"
 done
 mkdir "$work/index"
-apt-ftparchive packages . >"$work/index/Packages"
+apt-ftparchive packages . >"$work/packages"
+# apt would ask for the path with its "./", which an object store such as S3 takes as part of the key.
+sed 's,^Filename: \./,Filename: ,' "$work/packages" >"$work/index/Packages"
 apt-ftparchive -o APT::FTPArchive::Release::Origin=harmony-fleet release "$work/index" >"$work/Release"
 gpg --quiet --local-user "$fingerprint" --output "$work/InRelease" --clearsign "$work/Release"
 mv -f -- "$work/index/Packages" "$work/Release" "$work/InRelease" .

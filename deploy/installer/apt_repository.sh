@@ -28,9 +28,10 @@ check_apt_repository() {
   esac
 }
 
-# apt_source_document URL [SUITE COMPONENT...]
+# apt_source_document URL [SUITE COMPONENT...]: a plain folder has the suite "/". With the usual "./", apt would ask for
+# paths that an object store such as S3 does not find.
 apt_source_document() {
-  printf 'Types: deb\nURIs: %s\nSuites: %s\nSigned-By: %s\n' "$1" "${2:-./}" "$APT_KEY"
+  printf 'Types: deb\nURIs: %s\nSuites: %s\nSigned-By: %s\n' "$1" "${2:-/}" "$APT_KEY"
   [ $# -gt 1 ] || return 0
   shift 2
   printf 'Components: %s\n' "$*"

@@ -4,7 +4,7 @@ import { installed } from "./installed_device.ts";
 
 const SOURCE = "/etc/apt/sources.list.d/harmony-fleet.sources";
 const KEY = "/etc/apt/keyrings/harmony-fleet.asc";
-const FLAT = `644 Types: deb\nURIs: https://apt.example/\nSuites: ./\nSigned-By: ${KEY}\n`;
+const FLAT = `644 Types: deb\nURIs: https://apt.example/\nSuites: /\nSigned-By: ${KEY}\n`;
 
 function keyText(content: string, kind = "PUBLIC"): string {
   return `-----BEGIN PGP ${kind} KEY BLOCK-----\n\n${content}\n-----END PGP ${kind} KEY BLOCK-----\n`;

@@ -37,6 +37,13 @@ Deno.test(`a repository keeps its first key, and a failed signing leaves it usab
       "apt-get -qq update --error-on=any; apt-get -qq download harmony-fleet-settings; ls *.deb",
     );
     assertEquals(downloaded, "harmony-fleet-settings_2_all.deb\n");
+
+    // The source above is that of an earlier installer. With today's, no path has a "./" for an object store to miss.
+    const uris = await sh(
+      `sed -i 's, \\./$, /,' etc/apt/sources.list; rm *.deb; apt-get -qq update --error-on=any
+      apt-get -qq download --print-uris harmony-fleet-settings`,
+    );
+    assertStringIncludes(uris, `'copy:${cwd}/apt/harmony-fleet-settings_2_all.deb'`);
   } finally {
     await sh('for keys in keys other-keys; do gpgconf --homedir "$PWD/$keys" --kill all; done');
     await Deno.remove(cwd, { recursive: true });
