@@ -22,6 +22,7 @@ import { type TaskAttempt, taskAttempt } from "../../contracts/updater/reboot.ts
 import {
   APT_FULL_UPGRADE_V1,
   type FirstHeartbeat,
+  hasUnprovenSettings,
   isPartialUpgrade,
   isTerminalSystemPhase,
   SYSTEM_UPGRADE_SCHEMA,
@@ -253,11 +254,11 @@ function isSameAttempt(one: SystemUpgradeStatus, other: SystemUpgradeStatus): bo
 }
 
 /**
- * Whether the upgrade succeeded, fully or with some apt sources skipped. The device must then send a heartbeat to prove
- * that it is still online, before the upgrade spreads to other devices.
+ * Whether the upgrade has patched the device, and the operator must learn whether the device still works. The device
+ * proves that with a heartbeat, before the upgrade spreads to other devices or the schedule goes on.
  */
 export function needsHeartbeat(status: SystemUpgradeStatus): boolean {
-  return status.phase === "succeeded" || isPartialUpgrade(status);
+  return status.phase === "succeeded" || isPartialUpgrade(status) || hasUnprovenSettings(status);
 }
 
 /** Returns the system upgrade status to publish to NATS, or null if there is nothing to publish now. */
@@ -271,10 +272,10 @@ export function mirroredSystemStatus(
   }
   const kept = published !== null && isSameAttempt(published, status) ? published.firstHeartbeat : undefined;
   const first = needsHeartbeat(status) ? kept ?? heartbeat ?? undefined : undefined;
-  // Do not publish the status of an upgrade that skipped apt sources until there is a heartbeat to include. Such a
-  // status says `failed`, and fleet-operator tolerates it only with a heartbeat. Adding the heartbeat later would not
-  // help, because fleet-operator never reconsiders a failure.
-  if (first === undefined && isPartialUpgrade(status)) return null;
+  // Do not publish a failure that needs a heartbeat until there is one to include. fleet-operator tolerates such a
+  // failure only with a heartbeat. Adding the heartbeat later would not help, because fleet-operator never reconsiders
+  // a failure.
+  if (first === undefined && status.phase === "failed" && needsHeartbeat(status)) return null;
   const wanted = first === undefined ? status : { ...status, firstHeartbeat: first };
   return published !== null && canonicalJson(published) === canonicalJson(wanted) ? null : wanted;
 }

@@ -57,20 +57,22 @@ Deno.test("SystemUpgrades reports a success at once, and its heartbeat when the 
     assert((await device.status(1))?.firstHeartbeat !== undefined);
   }));
 
-Deno.test("SystemUpgrades reports an upgrade that has skipped a source only together with its heartbeat", () =>
-  onDevice(async (device) => {
-    device.beating = false;
-    await device.intend(1);
-    await device.untilStatus(1, "checking");
-    device.ledger.move("failed", "SourcesSkipped");
-    await device.clock.advance(10 * UPDATER_POLL_IDLE_MS);
-    assertEquals((await device.status(1))?.phase, "checking");
-    device.beating = true;
-    await device.clock.advance(2 * UPDATER_POLL_IDLE_MS);
-    const status = await device.status(1);
-    assertEquals([status?.phase, status?.reason], ["failed", "SourcesSkipped"]);
-    assert(status?.firstHeartbeat !== undefined);
-  }));
+for (const reason of ["SourcesSkipped", "SettingsNotInstalled", "SettingsUndecided"] as const) {
+  Deno.test(`SystemUpgrades reports the failure ${reason} only together with its heartbeat`, () =>
+    onDevice(async (device) => {
+      device.beating = false;
+      await device.intend(1);
+      await device.untilStatus(1, "checking");
+      device.ledger.move("failed", reason);
+      await device.clock.advance(10 * UPDATER_POLL_IDLE_MS);
+      assertEquals((await device.status(1))?.phase, "checking");
+      device.beating = true;
+      await device.clock.advance(2 * UPDATER_POLL_IDLE_MS);
+      const status = await device.status(1);
+      assertEquals([status?.phase, status?.reason], ["failed", reason]);
+      assert(status?.firstHeartbeat !== undefined);
+    }));
+}
 
 Deno.test("SystemUpgrades polls once a minute while the intents of finished runs are still stored", () =>
   onDevice(async (device) => {

@@ -47,6 +47,7 @@ import { type DiskUse, diskUse, MACHINE_READINGS } from "./machine_health.ts";
 import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
 import { described } from "../core/schema.ts";
 import { serverTrust } from "./server_move.ts";
+import { settingsText, type UndoneSettings, undoneSettings } from "./settings.ts";
 
 /** Decodes the reason that a person gives for putting a device on hold or retiring it. */
 export const reasonText: Decoder<string> = text({
@@ -115,7 +116,13 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   arch: architecture,
   os: object({ name: shortText, version: shortText, kernel: shortText }),
   inventory: optional(inventory),
-  updater: optional(object({ version, capabilities, packageProblem: optional(detail) })),
+  updater: optional(object({
+    version,
+    capabilities,
+    packageProblem: optional(detail),
+    undoneSettings: optional(undoneSettings),
+    settingsProblem: optional(settingsText),
+  })),
   workloads: optional(workloadSupport),
   binarySha256: optional(sha256Hex),
   logs: optional(flag),
@@ -163,6 +170,10 @@ export type DeviceInfo = {
     readonly capabilities: string[];
     /** Why the installed updater package has not replaced the running updater. */
     readonly packageProblem?: string;
+    /** The installed version of the settings package, if the device has undone it. */
+    readonly undoneSettings?: UndoneSettings;
+    /** Why a grant or another part of the settings could not be applied. */
+    readonly settingsProblem?: string;
   };
   /** The agent's support for deployments. Absent for older agents. */
   readonly workloads?: WorkloadSupport;

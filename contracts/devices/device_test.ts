@@ -7,7 +7,12 @@ import { READINESS_STEPS } from "./readiness.ts";
 import { pure } from "../../testing/pure.ts";
 
 pure("a device info validates every field", () => {
-  const updater = { ...info.updater, packageProblem: "it did not start" };
+  const updater = {
+    ...info.updater,
+    packageProblem: "it did not start",
+    undoneSettings: { version: "20260601.120000", verdict: "rejected", cause: "the boot ended in emergency mode" },
+    settingsProblem: "apply_grants failed",
+  };
   const workloads = {
     enabled: true,
     schema: 4,

@@ -39,6 +39,7 @@ import { type LastOutage, lastOutage } from "../resources/last_outage.ts";
 import { described } from "../core/schema.ts";
 import { writtenTime } from "../resources/spec_fields.ts";
 import { GOOD_BINARIES_MAX } from "../rollouts/wave_limits.ts";
+import { settingsText, type UndoneSettings, undoneSettings } from "../devices/settings.ts";
 
 /** Label that always equals the device's id. */
 export const DEVICE_ID_LABEL = "device-id";
@@ -189,6 +190,9 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
   rebootOrderedAt: described("When it last began a reboot that a task ordered.", optional(instant)),
   updaterVersion: described("The version of the updater.", optional(version)),
   packageProblem: described("Why the installed updater package has not taken over.", optional(detail)),
+  undoneSettings: described("The settings that failed their trial, and were undone.", optional(undoneSettings)),
+  settingsProblem: described("Why a grant or another part of the settings is not in effect.", optional(settingsText)),
+  supportProblem: described("Why the agent cannot use support.json.", optional(detail)),
   capabilities: described("What the updater supports.", optional(list(shortText, CAPABILITIES_MAX))),
   workloads: described("The agent's support for deployments.", optional(workloadSupport)),
   binarySha256: described("SHA-256 of the binary that its agent runs.", optional(sha256Hex)),
@@ -282,6 +286,9 @@ export type DeviceStatus = {
   readonly rebootOrderedAt?: string;
   readonly updaterVersion?: string;
   readonly packageProblem?: string;
+  readonly undoneSettings?: UndoneSettings;
+  readonly settingsProblem?: string;
+  readonly supportProblem?: string;
   readonly capabilities?: string[];
   readonly workloads?: WorkloadSupport;
   readonly binarySha256?: string;

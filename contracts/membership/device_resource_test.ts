@@ -77,6 +77,9 @@ pure("a device's spec and status validate every field", () => {
     upgrade: { ...status.upgrade, downloadedBytes: 1, rolledBack: true },
     goodBinaries: [binary.artifactSha256],
     packageProblem: "it did not start",
+    undoneSettings: { version: "20260601.120000", verdict: "rejected", cause: "the boot ended in emergency mode" },
+    settingsProblem: "apply_grants failed",
+    supportProblem: "it is not JSON",
     credentialsExpireAt: time,
     earlierFailures,
   });

@@ -126,6 +126,8 @@ export interface LedgerRun {
   readonly skippedSources?: string | undefined;
   /** True if one of the skipped sources could not be reached. */
   readonly hasUnreachableSource?: boolean | undefined;
+  /** Why the fleet's latest settings are not installed. It does not change `phase` or `reason` in the ledger. */
+  readonly missingSettings?: string | undefined;
   readonly summary: SystemUpgradeSummary;
   /** Why the upgrade succeeded. */
   readonly reason?: SystemUpgradeReason;
@@ -190,6 +192,7 @@ const run = object({
   mayRemove: flag,
   skippedSources: optional(detail),
   hasUnreachableSource: optional(flag),
+  missingSettings: optional(detail),
   summary: systemUpgradeSummary,
   reason: optional(oneOf(SYSTEM_UPGRADE_REASONS)),
   finding: optional(failure),

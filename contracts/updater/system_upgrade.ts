@@ -154,6 +154,10 @@ export const SYSTEM_UPGRADE_REASONS = [
   // Every step succeeded, but some apt sources had to be skipped.
   "SourcesSkipped",
   "SourcesUnreachable",
+  // Every step succeeded, but the device does not run the fleet's latest settings.
+  "SettingsNotInstalled",
+  "SettingsRejected",
+  "SettingsUndecided",
   // Problems of the updater itself.
   "LedgerLost",
   "Internal",
@@ -173,6 +177,14 @@ export function hasOnlySkippedSources(status: Pick<SystemUpgradeStatus, "phase" 
  */
 export function isPartialUpgrade({ phase, reason }: Pick<SystemUpgradeStatus, "phase" | "reason">): boolean {
   return phase === "failed" && reason === "SourcesSkipped";
+}
+
+/**
+ * Whether an upgrade has failed only because its settings did not arrive, or were undone although they may be good. A
+ * canary with this result stops its task. It stops the schedule only if the patches of the same task have harmed it.
+ */
+export function hasUnprovenSettings({ phase, reason }: Pick<SystemUpgradeStatus, "phase" | "reason">): boolean {
+  return phase === "failed" && (reason === "SettingsNotInstalled" || reason === "SettingsUndecided");
 }
 
 /** Decodes an apt package name: `name`, or `name:arch` for a foreign architecture. */
@@ -361,6 +373,9 @@ export type SystemUpgradeStatus = {
   readonly failedCommand?: CommandReport;
   /** The systemd unit whose journal has the details. */
   readonly journalUnit?: string;
-  /** The first heartbeat that the broker acknowledged after a success, or after `SourcesSkipped`. */
+  /**
+   * The first heartbeat that the broker acknowledged after a success, or after a failure that leaves the
+   * device patched: `SourcesSkipped`, `SettingsNotInstalled` or `SettingsUndecided`.
+   */
   readonly firstHeartbeat?: FirstHeartbeat;
 };

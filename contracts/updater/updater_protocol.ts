@@ -39,6 +39,7 @@ import {
   type SystemUpgradeStatus,
   systemUpgradeStatus,
 } from "./system_upgrade.ts";
+import { settingsText, type UndoneSettings, undoneSettings } from "../devices/settings.ts";
 
 /** Version of the protocol. */
 export const UPDATER_PROTOCOL = 1;
@@ -231,6 +232,8 @@ export const updaterState: Decoder<UpdaterState> = object({
   linkProblem: optional(detail),
   journalProblem: optional(detail),
   packageProblem: optional(detail),
+  undoneSettings: optional(undoneSettings),
+  settingsProblem: optional(settingsText),
   hold: optional(deviceHold),
   inventory: optional(inventory),
 });
@@ -266,6 +269,10 @@ export type UpdaterState = {
   readonly journalProblem?: string;
   /** Why the installed updater package has not replaced this updater. Blocks nothing. */
   readonly packageProblem?: string;
+  /** The installed version of the settings package, if the device has undone it. */
+  readonly undoneSettings?: UndoneSettings;
+  /** Why a grant or another part of the settings could not be applied. */
+  readonly settingsProblem?: string;
   /** Set by `fleet-updater hold`. No agent upgrade, system upgrade or reboot begins while it is in force. */
   readonly hold?: DeviceHold;
   /** The part of the inventory that only root can read; absent for older updaters. */

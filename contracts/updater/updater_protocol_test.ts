@@ -112,6 +112,8 @@ pure("the parts of a response validate every field", () => {
     linkProblem: "it selects nothing",
     inventory: TILL_INVENTORY,
     packageProblem: "it did not start",
+    undoneSettings: { version: "20260601.120000", verdict: "rejected", cause: "the boot ended in emergency mode" },
+    settingsProblem: "apply_grants failed",
     journalProblem: "the file system is read-only",
     hold: { reason: "disk", until: "2030-01-01T00:00:00.000Z" },
     transaction: transaction &&

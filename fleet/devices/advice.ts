@@ -27,6 +27,7 @@ import { machineAdvice } from "./machine_health.ts";
 import { isClockWrong } from "./vitals.ts";
 import { activeHolds, holdText } from "./holds.ts";
 import type { DeviceDetails } from "./sections.ts";
+import { settingsAdvice } from "./settings.ts";
 import { workloadAdvice } from "./workload_advice.ts";
 
 /**
@@ -84,6 +85,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     failedDeployments.length === 0 ? applicationDownAdvice(details) : undefined,
     ...awaitedDeployments(details),
     failedSystemUpgradeAdvice(details),
+    ...settingsAdvice(details.device),
     failedPackageAdvice(status, name),
     damagedAgentAdvice(status, name),
     ...vitalsAdvice(details),
@@ -418,6 +420,9 @@ const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>
   SignatureInvalid: "install the repository's new keyring on the device",
   SourcesUnreachable: "check that the device can reach that source, or publish a package that removes the source",
   SourcesSkipped: "publish a package that corrects the source or its key, or fix /etc/apt/sources.list* on the device",
+  SettingsNotInstalled: "correct Depends in the settings or publish the missing package, and build the settings again",
+  SettingsRejected: "correct the settings, and publish a new build",
+  SettingsUndecided: "if no outage or power cut explains it, correct the settings, and publish a new build",
   RebootRefused: "on the device, see what is blocking the reboot: systemd-inhibit --list; lslocks | grep dpkg",
 };
 

@@ -1,4 +1,4 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertMatch } from "@std/assert";
 import type { Device, DeviceStatus, DeviceUpgrade } from "../../contracts/membership/device_resource.ts";
 import type { DeploymentReason } from "../../contracts/deployments/fleet_deployment.ts";
 import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/core/limits.ts";
@@ -302,4 +302,19 @@ Deno.test("workloadAdvice() points to the output of the container that failed, o
   assertEquals(step("ContainerFailed", "app: rolled back to the previous container: exited"), `${logs} --previous`);
   assertEquals(step("RolledBack", "app: kept crashing; rolled back to the previous workload"), `${logs} --previous`);
   assert(!step("StartFailed", "app: no such program")?.includes("fleetctl logs"));
+});
+
+Deno.test("advice on undone settings names the version, its cause, whom they block, and the cure", () => {
+  const undoneSettings = { version: "7", verdict: "undecided", cause: "apt failed" } as const;
+  const details = view({ undoneSettings });
+  const metadata = { ...details.device.metadata, labels: { canary: "true" } };
+  const [other, canary] = [details.device, { ...details.device, metadata }].map((device) => {
+    const [advice] = deviceAdvice({ ...details, device });
+    return [advice?.code, advice?.problem, ...advice?.steps.map(stepText) ?? []].join("\n");
+  });
+  assertMatch(
+    other ?? "",
+    /^SettingsUndone\n.*version 7 was undone \(undecided\), because apt failed.*blocks no other/,
+  );
+  assertMatch(canary ?? "", /patch no other device\n.*tries the version again\n.*new build/);
 });

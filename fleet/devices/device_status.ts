@@ -39,6 +39,7 @@ export type InfoMembers = Pick<
   | "os"
   | "inventory"
   | "updater"
+  | "support"
   | "workloads"
   | "step"
   | "binarySha256"
@@ -89,6 +90,9 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     rebootOrderedAt: laterInstant(previous?.rebootOrderedAt, facts.rebootOrderedAtMs),
     updaterVersion: reported?.updaterVersion,
     packageProblem: reported?.packageProblem,
+    undoneSettings: reported?.undoneSettings,
+    settingsProblem: reported?.settingsProblem,
+    supportProblem: reported?.supportProblem,
     capabilities: reported?.capabilities,
     workloads: installed?.workloads,
     binarySha256: installed?.binarySha256,
@@ -161,6 +165,9 @@ function reportedBy(
   return {
     updaterVersion: updater?.version ?? fallback?.updaterVersion,
     packageProblem: (updater ?? fallback)?.packageProblem,
+    undoneSettings: (updater ?? fallback)?.undoneSettings,
+    settingsProblem: (updater ?? fallback)?.settingsProblem,
+    supportProblem: info.support?.problem,
     capabilities: updater?.capabilities ?? fallback?.capabilities,
     step: step === "ready" ? undefined : step,
     // A starting agent says why it is stuck in its `DeviceInfo` document. Once ready, it says so only in heartbeats.

@@ -17,6 +17,7 @@ import { joined } from "../display/format.ts";
 import type { DesiredReason } from "../releases/attempt.ts";
 import { diskUseText } from "./machine_health.ts";
 import { cannotMeter } from "./metering.ts";
+import { settingsProblems } from "./settings.ts";
 
 /**
  * The problems that can keep an agent from working. One fault tends to cause several of them, so only the first that
@@ -43,6 +44,9 @@ export const DEVICE_PROBLEMS = [
   "Conflict",
   "Unreadable",
   "UpdaterPackageFailed",
+  "CanarySettingsUndone",
+  "SettingsUndone",
+  "SettingsNotApplied",
   "AgentsDamaged",
   "DisksNearlyFull",
   "MemoryLow",
@@ -149,6 +153,7 @@ export function deviceProblems(device: Device): DeviceProblem[] {
     !isExplained(code, device)
   );
   if (cannotMeter(device)) found.push({ code: "CannotMeter" });
+  found.push(...settingsProblems(device));
   if (found.length === 0) return found;
   const symptom = SYMPTOMS.find((code) => found.some((sign) => sign.code === code));
   return found.filter(({ code }, index) =>

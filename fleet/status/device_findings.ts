@@ -27,6 +27,8 @@ interface Wording {
   readonly unless?: readonly FindingCode[];
 }
 
+const SETTINGS_CURE = "A new build of the settings is the cure; the next task also tries an undecided version again";
+
 /**
  * The message for each device problem. Devices that have stopped reporting are covered by `outage_findings.ts`, which
  * takes their sites and usual online hours into account.
@@ -90,6 +92,18 @@ const WORDING: Readonly<Record<Exclude<DeviceProblemCode, "DevicesSilent">, Word
   UpdaterPackageFailed: {
     what: "The packaged updater did not take over on",
     next: "Each keeps its previous updater, and tries again at the next boot if it has tries left",
+  },
+  CanarySettingsUndone: {
+    what: "New settings were undone, which blocks the patches of others, on",
+    next: `A task that fails on a canary patches no other device. ${SETTINGS_CURE}`,
+  },
+  SettingsUndone: {
+    what: "New settings were undone on",
+    next: `They still install patches, and block no other device, but their tasks fail. ${SETTINGS_CURE}`,
+  },
+  SettingsNotApplied: {
+    what: "A grant or another setting is not in effect on",
+    next: "It stays so until you correct the cause and publish a new build of the settings",
   },
   AgentsDamaged: {
     what: "The updater has replaced a damaged agent on",

@@ -62,6 +62,24 @@ Deno.test("an updater package that did not take over is reported with its cause,
   assert(finding?.what.includes("on 2 devices") && finding.why[0]?.endsWith(": it crashed"));
 });
 
+Deno.test("undone settings are reported with version, cause and cure, and with what a canary blocks", async () => {
+  const undoneSettings = { version: "7", verdict: "rejected", cause: "the boot ended in emergency mode" } as const;
+  const fleet = await fleetOf([1, { undoneSettings }], [1]);
+  await fleet.device("first", ["edge"], sampleDeviceStatus({ undoneSettings }), { canary: "true" });
+  assertEquals(await codes(fleet), "CanarySettingsUndone SettingsUndone");
+  const [canary, other] = (await reportOf(fleet)).findings;
+  assertEquals(canary?.why, ["first: version 7 was undone (rejected), because the boot ended in emergency mode"]);
+  assertMatch(canary?.next ?? "", /patches no other device.*new build/);
+  assertMatch(other?.next ?? "", /block no other device.*new build/);
+});
+
+Deno.test("a grant that cannot be applied and a broken support.json are reported", async () => {
+  for (const status of [{ settingsProblem: "it failed" }, { supportProblem: "it failed" }]) {
+    const { findings: [finding] } = await reportOf(await fleetOf([1, status]));
+    assertEquals([finding?.code, finding?.why[0]?.endsWith(": it failed")], ["SettingsNotApplied", true]);
+  }
+});
+
 Deno.test("a damaged agent is reported although its device is up to date again", async () => {
   const damage = { type: "AgentDamaged", status: "True", reason: "FileDamaged", message: "it was damaged" } as const;
   const conditions = [{ ...damage, lastTransitionTime: "2026-06-01T11:00:00.000Z" }];

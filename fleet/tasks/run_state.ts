@@ -47,6 +47,8 @@ export interface RunFacts {
    * waiting for such a deployment.
    */
   readonly recoverByMs?: number | undefined;
+  /** How many of the failed canaries are patched and back online, and lack only the fleet's settings. */
+  readonly backWithoutSettings?: number;
 }
 
 type RunDecision =
@@ -57,15 +59,20 @@ type RunDecision =
   /** Wait for a result or the deadline. */
   | { readonly kind: "wait"; readonly untilMs: number };
 
-export function decideRun({ canaries, expiresAtMs, nowMs, others, recoverByMs }: RunFacts): RunDecision {
+export function decideRun(facts: RunFacts): RunDecision {
+  const { backWithoutSettings = 0, canaries, expiresAtMs, nowMs, others, recoverByMs } = facts;
   // One failed canary stops the run, whatever else is under way. Canaries that only skipped some apt sources and are
   // back online (`partial`) do not count.
-  if (canaries.failed > canaries.partial) return { kind: "fail", reason: "CanaryFailed" };
+  const failedCanaries = canaries.failed - canaries.partial;
+  if (failedCanaries > backWithoutSettings) return { kind: "fail", reason: "CanaryFailed" };
   if (recoverByMs !== undefined) {
     const untilMs = Math.min(recoverByMs, expiresAtMs);
     if (nowMs >= untilMs) return { kind: "fail", reason: "CanaryFailed" };
-    if (canaries.released === canaries.targets) return { kind: "wait", untilMs };
+    if (canaries.released === canaries.targets || failedCanaries > 0) return { kind: "wait", untilMs };
   }
+  // A canary that lacks only the settings stops the run too, but not before its deployments have recovered or run out
+  // of time. That decides whether the run's schedule stops as well.
+  if (failedCanaries > 0) return { kind: "fail", reason: "CanaryFailed" };
   const failed = canaries.failed + others.failed;
   const ended = canaries.succeeded + others.succeeded + failed;
   // Check for completion before checking the deadline, so that results that arrived in time count even if read later.

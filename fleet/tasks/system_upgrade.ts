@@ -10,6 +10,7 @@ import { isReboot } from "../../contracts/updater/reboot.ts";
 import {
   APT_FULL_UPGRADE_V1,
   hasOnlySkippedSources,
+  hasUnprovenSettings,
   isPartialUpgrade,
   SYSTEM_UPGRADE_SCHEMA,
   type SystemUpgradeAttempt,
@@ -69,6 +70,7 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
       bootId: firstHeartbeat?.bootId,
       hasChangedPackages: [...transitions, status].some(({ phase }) => phase === "upgrading" || phase === "rebooting"),
       hasOnlySkippedSources: hasOnlySkippedSources(status),
+      isBackWithoutSettings: hasUnprovenSettings(status) && firstHeartbeat !== undefined,
       lacksSources: summary?.withoutSources === true,
       keptPackages: summary?.kept?.count ?? 0,
     };

@@ -52,6 +52,11 @@ export interface TaskEffects {
   readonly hasChangedPackages?: boolean;
   /** True if the upgrade's only failure was that it had to skip some apt sources. */
   readonly hasOnlySkippedSources?: boolean;
+  /**
+   * True if the upgrade failed only because its settings did not arrive or are undecided, and the device's agent has
+   * been ready since.
+   */
+  readonly isBackWithoutSettings?: boolean;
   /** Whether the device has no apt source at all. */
   readonly lacksSources?: boolean;
   /** How many packages apt kept back. Phased updates, which apt delays on purpose, are not counted. */

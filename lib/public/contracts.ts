@@ -507,6 +507,7 @@ export {
   type WaveStatus,
 } from "../../contracts/rollouts/rollout_record.ts";
 export type { Inventory } from "../../contracts/devices/inventory.ts";
+export type { UndoneSettings } from "../../contracts/devices/settings.ts";
 export type { DiskUse } from "../../contracts/devices/machine_health.ts";
 export type { DeviceValues } from "../../contracts/containers/secrets.ts";
 export {

@@ -104,6 +104,7 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
       os: interner.json(info.os),
       inventory: info.inventory,
       updater: info.updater && interner.json(info.updater),
+      support: info.support && interner.json(info.support),
       workloads: info.workloads && interner.json(info.workloads),
       step: info.step,
       binarySha256: info.binarySha256 && interner.text(info.binarySha256),

@@ -157,3 +157,16 @@ Deno.test("a starting agent keeps its updater's capabilities; one that cannot re
   assertEquals(capabilitiesAt({ step: "updater", blocked: "no socket" }), undefined);
   assertEquals(capabilitiesAt({ step: "ready" }), undefined);
 });
+
+Deno.test("a status has the problems of the settings for as long as the device reports them", () => {
+  const undoneSettings = { version: "7", verdict: "undecided", cause: "it was offline" } as const;
+  const updater = { version: "1.0.0", capabilities: [], undoneSettings, settingsProblem: "no grant" };
+  const support = { exec: false, ports: [], problem: "no JSON" };
+  const problems = ({ undoneSettings, settingsProblem, supportProblem }: DeviceStatus) => {
+    return [undoneSettings, settingsProblem, supportProblem];
+  };
+  const troubled = nextDeviceStatus(undefined, facts({ info: { ...INFO, updater, support } }));
+  assertEquals(problems(troubled), [undoneSettings, "no grant", "no JSON"]);
+  assertEquals(problems(nextDeviceStatus(troubled, facts({ info: null }))), problems(troubled));
+  assertEquals(problems(nextDeviceStatus(troubled, facts())), [undefined, undefined, undefined]);
+});

@@ -84,6 +84,7 @@ export class CanaryChecks {
   /** The canaries that have finished since the last check. */
   readonly #unchecked = new Map<string, Canary>();
   #allCheckedAtMs = -Infinity;
+  #backWithoutSettings = 0;
 
   constructor(context: Context, { baseline = [], canaries }: TaskPlan) {
     this.#context = context;
@@ -104,7 +105,9 @@ export class CanaryChecks {
     if (canary?.state !== "working") return;
     canary.effects = effects;
     if (result.kind === "ignored" || result.kind === "accepted" || result.isLate) return;
-    canary.state = result.kind === "succeeded" || result.isPartial ? "finished" : "failed";
+    const isBack = result.kind === "succeeded" || result.isPartial || effects.isBackWithoutSettings;
+    if (effects.isBackWithoutSettings) this.#backWithoutSettings++;
+    canary.state = isBack ? "finished" : "failed";
     canary.resultAtMs = receivedAtMs;
     this.#unchecked.set(deviceId, canary);
   }
@@ -141,6 +144,11 @@ export class CanaryChecks {
     return this.#canaries.values().some(({ baseline, state }) => state === "finished" && baseline.length > 0);
   }
 
+  /** How many canaries have failed only for lack of the fleet's settings. Their deployments are checked all the same. */
+  get backWithoutSettings(): number {
+    return this.#backWithoutSettings;
+  }
+
   /** Of the deployments that have yet to recover on a canary, the one with the earliest deadline. */
   get awaited(): AwaitedDeployment | undefined {
     return earliest(this.#awaited.values());
@@ -157,6 +165,8 @@ export class CanaryChecks {
     for (const [deviceId, { effects, state }] of this.#canaries) {
       if (!effects?.hasChangedPackages) continue;
       if (state === "failed" && !effects.hasOnlySkippedSources) return deviceId;
+      // Such a canary has failed, so it gets no benefit of the doubt if the run ends before it has recovered.
+      if (effects.isBackWithoutSettings && this.#awaited.has(deviceId)) return deviceId;
       const untilMs = state === "working" ? Infinity : this.#awaited.get(deviceId)?.untilMs;
       if (untilMs !== undefined && untilMs <= byMs) return deviceId;
     }

@@ -234,7 +234,8 @@ export class RunReconciler {
       const nowMs = time.nowMs();
       if (progress.counts.others.released > 0) checks.end();
       checks.check(nowMs);
-      return decideRun({ nowMs, expiresAtMs, recoverByMs: checks.awaited?.untilMs, ...progress.counts });
+      const { awaited, backWithoutSettings } = checks;
+      return decideRun({ nowMs, expiresAtMs, recoverByMs: awaited?.untilMs, backWithoutSettings, ...progress.counts });
     };
     let decision = decide();
     if (decision.kind === "fail" && isTimeout(decision.reason)) {

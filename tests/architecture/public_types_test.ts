@@ -16,7 +16,7 @@ const nodes: Record<string, { module_doc: { doc: string }; symbols: DocSymbol[] 
 const symbols = Object.values(nodes).flatMap((node) => node.symbols);
 
 /** What `mod.ts` has gained since the last recorded release. Each name here is promised for good. */
-const ADDED_EXPORTS: readonly string[] = [];
+const ADDED_EXPORTS: readonly string[] = ["UndoneSettings"];
 
 Deno.test("the generated documentation opens with the essential names, and leaves out the deprecated ones", async () => {
   const essentials = await Deno.readTextFile(new URL("../../lib/public/essentials.ts", import.meta.url));

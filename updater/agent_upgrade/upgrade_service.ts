@@ -76,6 +76,7 @@ export class UpgradeService implements UpdaterHandlers {
     this.#linkLog.logSelection(selection, machine.record);
     const hold = await this.#options.readHold?.();
     const packageProblem = await this.#options.readPackageProblem?.();
+    const settings = await systemUpgrades.readSettings();
     const { reboots } = this.#options;
     const capabilities = [...schemes, ...systemUpgrades.capabilities, ...reboots?.capabilities ?? []];
     const state = updaterStateOf(machine.record, { updaterVersion, capabilities, journalUnit });
@@ -88,6 +89,7 @@ export class UpgradeService implements UpdaterHandlers {
       linkProblem: selection.problem,
       journalProblem: journal.problem,
       packageProblem,
+      ...settings,
       hold,
       inventory: this.#options.readInventory?.(),
     });

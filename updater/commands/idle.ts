@@ -74,7 +74,8 @@ async function liveActivity(paths: ManagedPaths, signal: AbortSignal): Promise<A
     active: busy || (transaction !== null && !isTerminalPhase(transaction.status.phase)),
     quarantined,
     upgrade: transaction?.status,
-    system: systemUpgrade !== undefined && !isTerminalSystemPhase(systemUpgrade.phase),
+    // An upgrade that only waits for the trial of its settings leaves the updater idle.
+    system: busy && systemUpgrade !== undefined && !isTerminalSystemPhase(systemUpgrade.phase),
     rebooting: reboot !== undefined && reboot.error === undefined,
   };
 }

@@ -19,6 +19,7 @@ import { AptPackageManager } from "../system_upgrade/apt/apt_package_manager.ts"
 import { unitCommand } from "../system_upgrade/apt/unit_command.ts";
 import { LinuxHost } from "../system_upgrade/linux_host.ts";
 import type { StepContext } from "../system_upgrade/machine.ts";
+import { packageGuard } from "../system_upgrade/package_guard.ts";
 import { PiBootFallback } from "../system_upgrade/raspberry_pi/boot_fallback.ts";
 import type { OperatingSystem } from "./serve.ts";
 
@@ -73,6 +74,7 @@ async function aptSteps(
     packages: new AptPackageManager({ ...options, tool, command }),
     host,
     fallback: new PiBootFallback({ fs: osFileSystem, log, command, host }),
+    settings: packageGuard({ fs: osFileSystem, log, command }),
   };
 }
 

@@ -105,11 +105,13 @@ function troubleLines({ quarantined, transaction }: UpdaterState, service: Agent
 }
 
 function stateLines(state: UpdaterState, service: AgentService | undefined): string[] {
-  const { systemUpgrade, ledgerProblem, linkProblem, journalProblem } = state;
+  const { systemUpgrade, ledgerProblem, linkProblem, journalProblem, undoneSettings: undone } = state;
   const trouble = troubleLines(state, service);
   return [
     `updater    ${state.updaterVersion} (${state.capabilities.join(", ")})`,
     ...field("package", state.packageProblem),
+    ...field("settings", undone && `${undone.version} ${undone.verdict}, and undone: ${undone.cause}`),
+    ...field("settings", state.settingsProblem),
     ...field("hold", state.hold && `until ${state.hold.until} or \`fleet-updater unhold\`: ${state.hold.reason}`),
     ...agentUpgradeLines(state),
     ...(trouble.length > 0 ? trouble : field("next", state.transaction === null ? undefined : nextStep(state))),

@@ -13,7 +13,16 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
 import type { LedgerStore } from "./ledger_store.ts";
-import type { BootFallback, PackageManager, SimulatedUpgrade, StepResult, UpgradeHost, UpgradeScope } from "./ports.ts";
+import type {
+  BootFallback,
+  PackageManager,
+  SettingsGuard,
+  SimulatedUpgrade,
+  StepResult,
+  UpgradeHost,
+  UpgradeScope,
+} from "./ports.ts";
+import { needsBoot } from "./guard_record.ts";
 import { isBootShort, spaceProblem, type UpgradeLoad } from "./space_rule.ts";
 import { type BootFacts, recoverRun, type SystemEffect, type SystemEvent, upgradeTransition } from "./transitions.ts";
 import { affectsBoot, kernelsIn, protectedRemovals } from "./upgrade_plan.ts";
@@ -22,6 +31,8 @@ export interface StepContext {
   readonly packages: PackageManager;
   readonly host: UpgradeHost;
   readonly fallback: BootFallback;
+  /** Absent on a system that cannot have a settings package. */
+  readonly settings?: SettingsGuard;
 }
 
 export interface SystemMachineOptions extends MachineOptions<Ledger> {
@@ -120,6 +131,7 @@ async function runEffect(context: StepContext, effect: SystemEffect, signal: Abo
     case "AuditPackages":
       return await audit(context, signal).catch(diskFailure);
     case "Reboot":
+      await context.settings?.retry(effect.attemptId, signal);
       // A real reboot ends this process. So if `host.reboot` resolves without an error, the reboot did not start.
       return eventOf(await host.reboot(signal), failureEvent("RebootRefused", "the reboot did not start"));
     case "RemoveOldKernels":
@@ -170,7 +182,7 @@ async function simulate(
   effect: Extract<SystemEffect, { kind: "SimulateUpgrade" }>,
   signal: AbortSignal,
 ): Promise<SystemEvent> {
-  const { packages, host, fallback } = context;
+  const { packages, host, fallback, settings } = context;
   let result = await packages.simulate(signal, effect);
   if (result.ok && await mustRemoveSpareKernel(context, loadOf(result.value))) {
     await packages.removeOldKernels(effect.attemptId, signal, { includesSpare: true });
@@ -185,16 +197,18 @@ async function simulate(
   }
   const problem = spaceProblem(await host.spaces(), loadOf(result.value));
   if (problem !== undefined) return failureEvent("DiskFull", problem);
-  return {
+  const changesNothing = [plan.upgraded, plan.installed, plan.removed].every(({ length }) => length === 0);
+  return defined({
     kind: "UpgradeSimulated",
     upgraded: group(plan.upgraded.map(({ name }) => name)),
     installed: group(plan.installed.map(({ name }) => name)),
     removed: group(plan.removed.map(({ name }) => name)),
     kept: group(plan.kept, Math.max(plan.keptCount, plan.kept.length)),
     downloadBytes,
-    rebootDue: await host.isRebootDue(),
+    rebootDue: await host.isRebootDue() || needsBoot(await settings?.read() ?? null),
     bootRisks: await fallback.risksOf(plan),
-  };
+    missingSettings: changesNothing ? await packages.missingSettings?.(signal) : undefined,
+  });
 }
 
 /**
@@ -220,7 +234,7 @@ async function audit({ packages, fallback }: StepContext, signal: AbortSignal): 
     return failureEvent("AuditFailed", `packages are not in a final state: ${shortList(unfinished)}`);
   }
   await fallback.release(signal);
-  return { kind: "PackagesAudited" };
+  return defined({ kind: "PackagesAudited", missingSettings: await packages.missingSettings?.(signal) });
 }
 
 function isDiskError(error: unknown): error is FleetError {

@@ -4,6 +4,7 @@
  * @module
  */
 import type { UpgradeFailure } from "../../contracts/updater/ledger.ts";
+import type { GuardRecord } from "./guard_record.ts";
 import type { Space } from "./space_rule.ts";
 import type { UpgradePlan } from "./upgrade_plan.ts";
 
@@ -87,6 +88,11 @@ export interface PackageManager {
   configure(attemptId: string, signal: AbortSignal): Promise<StepResult>;
   /** Upgrades every package. */
   upgrade(change: PackageChange, signal: AbortSignal): Promise<StepResult>;
+  /**
+   * Says why the latest settings in the fleet's repository are not installed. Undefined if they are, if there are none,
+   * or if root holds the package.
+   */
+  missingSettings?(signal: AbortSignal): Promise<string | undefined>;
   /** Removes old kernels that the package manager marks as unused. Best effort; outlives the updater. */
   removeOldKernels(attemptId: string, signal: AbortSignal, scope?: KernelScope): Promise<void>;
   /** Removes downloaded archives and stored results. Best effort; never throws. */
@@ -123,6 +129,17 @@ export interface BootFallback {
   activate(signal: AbortSignal): Promise<FallbackState>;
   /** Goes back to the packages' own boot files, after completing any that were left half written. */
   release(signal: AbortSignal): Promise<void>;
+}
+
+/** The guard that the settings package installs. It puts new settings on trial at boot, and undoes bad ones. */
+export interface SettingsGuard {
+  /** Reads the guard's record. Null if the device has no guard. Never rejects. */
+  read(): Promise<GuardRecord | null>;
+  /**
+   * Puts undecided settings in place again, for a trial at the next boot. Does nothing for any other verdict. If it
+   * fails, the verdict stays, or the guard completes the step at that boot.
+   */
+  retry(attemptId: string, signal: AbortSignal): Promise<void>;
 }
 
 export type CommandWords = readonly [program: string, ...args: string[]];

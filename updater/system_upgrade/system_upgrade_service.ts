@@ -16,12 +16,14 @@ import {
   type SystemUpgradeStatus,
 } from "../../contracts/updater/system_upgrade.ts";
 import type { UpdaterRefusal } from "../../contracts/updater/updater_protocol.ts";
+import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Mutex } from "../../lib/mutex.ts";
 import { refuse } from "../machine/refusal.ts";
 import { admitUpgrade } from "./admission.ts";
 import { LedgerStore } from "./ledger_store.ts";
 import { type StepContext, type SystemMachineOptions, SystemUpgradeMachine } from "./machine.ts";
+import { type SettingsReport, SettingsVerdicts } from "./settings_verdicts.ts";
 import type { BootFacts } from "./transitions.ts";
 
 export type SystemUpgradeAnswer =
@@ -35,6 +37,8 @@ export interface SystemUpgrades {
   readonly status?: SystemUpgradeStatus | undefined;
   /** Why system upgrades are disabled until root repairs the device. */
   readonly ledgerProblem?: string | undefined;
+  /** Reads what has become of the fleet's settings. Call it before reading {@link status}, which depends on that. */
+  readSettings(): Promise<SettingsReport>;
   /**
    * Starts a system upgrade attempt at most once. `document` is `attempt` before decoding. The attempt's digest is
    * computed from `document`, and so also covers fields that this updater does not know.
@@ -60,6 +64,8 @@ interface ServiceOptions extends SystemMachineOptions {
   readonly agentSide: () => { readonly active: boolean; readonly quarantined: boolean };
   readonly isRebooting?: () => boolean;
   readonly readHold?: () => Promise<DeviceHold | undefined>;
+  /** Absent on a system that cannot have a settings package. */
+  readonly verdicts?: SettingsVerdicts | undefined;
 }
 
 export class SystemUpgradeService implements SystemUpgrades {
@@ -79,13 +85,24 @@ export class SystemUpgradeService implements SystemUpgrades {
 
   get status(): SystemUpgradeStatus | undefined {
     const { run } = this.#machine.record;
-    return run === null ? undefined : statusOfRun(run);
+    return run === null ? undefined : this.#withVerdict(statusOfRun(run));
+  }
+
+  #withVerdict(status: SystemUpgradeStatus): SystemUpgradeStatus {
+    return this.#options.verdicts?.correct(status, this.#machine.record) ?? status;
+  }
+
+  async readSettings(): Promise<SettingsReport> {
+    const { verdicts } = this.#options;
+    await verdicts?.refresh(this.#machine.record);
+    return verdicts?.report ?? {};
   }
 
   request(attempt: SystemUpgradeAttempt, document: unknown): Promise<SystemUpgradeAnswer> {
-    const { agentSide, clock, deviceId, store, lock } = this.#options;
+    const { agentSide, clock, deviceId, store, lock, verdicts } = this.#options;
     return lock.runExclusive(async () => {
       const hold = await this.#options.readHold?.();
+      await verdicts?.refresh(this.#machine.record);
       const digest = canonicalDigest(document);
       const { active, quarantined } = agentSide();
       const decision = admitUpgrade(this.#machine.record, attempt, digest, {
@@ -93,13 +110,14 @@ export class SystemUpgradeService implements SystemUpgrades {
         nowMs: clock.nowMs(),
         agentUpgradeActive: active,
         rebootActive: this.#options.isRebooting?.(),
+        settingsOnTrial: verdicts?.isTrialUnderWay,
         quarantined,
         reserveComplete: store.reserveComplete,
         stopping: this.#machine.stopping,
         hold,
       });
       if (decision.kind === "refuse") return { ok: false, refusal: decision.refusal };
-      if (decision.kind === "answer") return { ok: true, status: decision.status };
+      if (decision.kind === "answer") return { ok: true, status: this.#withVerdict(decision.status) };
       return await this.#begin(attempt, digest);
     });
   }
@@ -126,6 +144,7 @@ export class SystemUpgradeService implements SystemUpgrades {
   async recover(): Promise<void> {
     await this.refillReserve();
     this.#proceed = await this.#machine.recover();
+    await this.readSettings();
   }
 
   proceed(): void {
@@ -152,6 +171,7 @@ function disabledSystemUpgrades(refusal: UpdaterRefusal, ledgerProblem?: string)
     capabilities: [],
     active: false,
     ledgerProblem,
+    readSettings: () => Promise.resolve({}),
     request: () => Promise.resolve({ ok: false, refusal }),
     proceed: () => {},
     refillReserve: doNothing,
@@ -164,7 +184,8 @@ export const NO_SYSTEM_UPGRADES: SystemUpgrades = disabledSystemUpgrades(
   refuse("E_UNSUPPORTED_OPERATION", "system upgrades need apt, systemd and an updater that runs as root"),
 );
 
-interface OpenOptions extends Omit<ServiceOptions, "record" | "store" | "context" | "boot"> {
+interface OpenOptions extends Omit<ServiceOptions, "record" | "store" | "context" | "boot" | "verdicts"> {
+  readonly clock: Pick<Clock, "nowMs" | "monotonicMs">;
   readonly fs: FileSystem;
   readonly paths: ManagedPaths;
   /** The adapters that the upgrade's steps use. Null on a device that cannot run apt. */
@@ -181,7 +202,9 @@ export async function openSystemUpgrades(options: OpenOptions): Promise<SystemUp
   const { fs, paths, log, context, boot } = options;
   if (context === null || boot === null) return NO_SYSTEM_UPGRADES;
   try {
-    const service = new SystemUpgradeService({ ...options, ...await LedgerStore.open(fs, paths), context, boot });
+    const ledger = await LedgerStore.open(fs, paths);
+    const verdicts = context.settings && await SettingsVerdicts.open({ ...options, guard: context.settings });
+    const service = new SystemUpgradeService({ ...options, ...ledger, context, boot, verdicts });
     await service.recover();
     return service;
   } catch (error) {

@@ -62,11 +62,13 @@ export type SystemEvent =
     /** Whether the system asks for a reboot, whatever this upgrade does. */
     readonly rebootDue: boolean;
     readonly bootRisks?: readonly string[];
+    /** Why the fleet's latest settings are not installed. Known here only if the upgrade changes no package. */
+    readonly missingSettings?: string | undefined;
   }
   | { readonly kind: "PackagesDownloaded"; readonly fallback?: FallbackState }
   | { readonly kind: "PackagesUpgraded" }
   /** No package is left half installed, and the boot fallback is released. */
-  | { readonly kind: "PackagesAudited" }
+  | { readonly kind: "PackagesAudited"; readonly missingSettings?: string | undefined }
   | { readonly kind: "OldKernelsRemoved" }
   | { readonly kind: "StepFailed"; readonly failure: UpgradeFailure; readonly fallback?: FallbackState };
 
@@ -85,7 +87,8 @@ export type SystemEffect =
   | { readonly kind: "DownloadPackages" } & UpgradeScope
   | { readonly kind: "UpgradePackages" } & PackageChange
   | { readonly kind: "AuditPackages" }
-  | { readonly kind: "Reboot" }
+  /** Put undecided settings in place for another trial, then reboot. */
+  | { readonly kind: "Reboot"; readonly attemptId: string }
   /** The new kernel has booted, so those that apt marks as unused can be removed. */
   | { readonly kind: "RemoveOldKernels"; readonly attemptId: string };
 
@@ -102,6 +105,7 @@ export interface RunMove
   extends Partial<Pick<LedgerRun, "step" | "reason" | "touched" | "mayRemove" | "skippedSources" | "summary">> {
   readonly phase: SystemUpgradePhase;
   readonly hasUnreachableSource?: boolean | undefined;
+  readonly missingSettings?: string | undefined;
   readonly failure?: UpgradeFailure;
 }
 
@@ -139,7 +143,7 @@ const SIMULATING: State = {
   UpgradeSimulated: ({ run, rebootOwedBootId }, event) => {
     const { upgraded, installed, removed, kept, downloadBytes, rebootDue, bootRisks = [] } = event;
     const summary = { ...run.summary, upgraded, installed, removed, kept, downloadedBytes: downloadBytes };
-    const plan = { summary, mayRemove: removed.count > 0 };
+    const plan = { summary, mayRemove: removed.count > 0, missingSettings: event.missingSettings };
     // Here, `run.touched` means that an earlier upgrade was found unfinished. Continue in that case too, because apt's
     // counts omit packages that were left unconfigured.
     if (changesPackages(summary) || run.touched) {
@@ -170,7 +174,11 @@ const UPGRADING: State = {
 const AUDITING: State = {
   // Record `rebooting` before the reboot. Otherwise the updater would treat the upgrade as interrupted in the next
   // boot.
-  PackagesAudited: ({ run }) => ({ phase: "rebooting", summary: withFallback(run.summary, { active: false }) }),
+  PackagesAudited: ({ run }, { missingSettings }) => ({
+    phase: "rebooting",
+    missingSettings,
+    summary: withFallback(run.summary, { active: false }),
+  }),
   StepFailed: fail,
 };
 
@@ -199,7 +207,7 @@ function stateOf(
     case "auditing":
       return { rows: AUDITING, effect: { kind: "AuditPackages" } };
     case "rebooting":
-      return { rows: REBOOTING, effect: { kind: "Reboot" } };
+      return { rows: REBOOTING, effect: { kind: "Reboot", attemptId } };
     case "succeeded":
     case "failed":
       return { rows: AT_REST };

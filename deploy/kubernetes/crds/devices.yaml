@@ -308,6 +308,36 @@ spec:
                   description: Why the installed updater package has not taken over. Text, up to 1024 characters.
                   type: string
                   maxLength: 1024
+                undoneSettings:
+                  description: The settings that failed their trial, and were undone.
+                  type: object
+                  required:
+                    - version
+                    - verdict
+                    - cause
+                  properties:
+                    version:
+                      description: The version of the settings package. One line of text, up to 128 characters.
+                      type: string
+                      maxLength: 128
+                      pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    verdict:
+                      description: With rejected, the device never tries the version again. With undecided, its next task does.
+                      type: string
+                    cause:
+                      description: The check that the version failed. One line, up to 256 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                settingsProblem:
+                  description: Why a grant or another part of the settings is not in effect. One line, up to 256 characters.
+                  type: string
+                  minLength: 1
+                  maxLength: 256
+                supportProblem:
+                  description: Why the agent cannot use support.json. Text, up to 1024 characters.
+                  type: string
+                  maxLength: 1024
                 capabilities:
                   description: "What the updater supports. Up to 32 items. Each item: one line of text, up to 128 characters."
                   type: array

@@ -1,7 +1,8 @@
 /** What the real apt plans for a subscribed device. apt works in a temporary folder, and only simulates. */
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertMatch } from "@std/assert";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import type { AptPackageManager } from "../../../updater/system_upgrade/apt/apt_package_manager.ts";
 import type { UpgradePlan } from "../../../updater/system_upgrade/upgrade_plan.ts";
 import { packageManagerIn, runIn, testWithApt } from "./temporary_apt.ts";
 
@@ -58,14 +59,22 @@ async function subscribedDisk(): Promise<MemoryFileSystem> {
   return disk;
 }
 
-/** The plans of a full and a partial upgrade, on the system that `write` puts into a folder. */
-async function simulateBoth(write: (folder: string) => Promise<void>): Promise<UpgradePlan[]> {
+/** Asks the updater's package manager about the system that `write` puts into a folder. */
+async function askApt<T>(write: (folder: string) => Promise<void>, ask: (apt: AptPackageManager) => Promise<T>) {
   const folder = await Deno.makeTempDir({ prefix: "fleet-packages-" });
   try {
     await write(folder);
     const update = await runIn(folder, ["apt-get", "update"]);
     assert(update.succeeded, update.lines.join("\n"));
-    const packages = packageManagerIn(folder, await subscribedDisk());
+    return await ask(packageManagerIn(folder, await subscribedDisk()));
+  } finally {
+    await Deno.remove(folder, { recursive: true });
+  }
+}
+
+/** The plans of a full and a partial upgrade. */
+function simulateBoth(write: (folder: string) => Promise<void>): Promise<UpgradePlan[]> {
+  return askApt(write, async (packages) => {
     const plans = [];
     for (const isPartial of [false, true]) {
       const result = await packages.simulate(NEVER, { isPartial });
@@ -73,9 +82,7 @@ async function simulateBoth(write: (folder: string) => Promise<void>): Promise<U
       plans.push(result.value.plan);
     }
     return plans;
-  } finally {
-    await Deno.remove(folder, { recursive: true });
-  }
+  });
 }
 
 /** The packages that a full and a partial upgrade would install, upgrade and remove. A foreign one is `NAME:ARCH`. */
@@ -117,17 +124,20 @@ interface SettingsVersions {
   readonly fleet?: string;
   readonly other?: string;
   readonly selection?: "install" | "hold";
+  /** What the fleet's version depends on. */
+  readonly depends?: string;
+  readonly preferences?: string;
 }
 
 async function writeSettings(folder: string, versions: SettingsVersions): Promise<void> {
-  const { installed, fleet, other, selection = "install" } = versions;
+  const { installed, fleet, other, selection = "install", depends, preferences = "" } = versions;
   const entry = (version: string | undefined, fields: string) =>
     version === undefined ? "" : `Package: harmony-fleet-settings\nVersion: ${version}\nArchitecture: all\n${fields}\n`;
-  await writeSystem(folder, { architecture: "amd64" });
+  await writeSystem(folder, { architecture: "amd64", preferences });
   for (const name of ["fleet", "etc/apt/sources.list.d"]) await Deno.mkdir(`${folder}/${name}`);
   const files = {
     "status": entry(installed, `Status: ${selection} ok installed`),
-    "fleet/Packages": entry(fleet, "Filename: own.deb\nSize: 1"),
+    "fleet/Packages": entry(fleet, `${depends ? `Depends: ${depends}\n` : ""}Filename: own.deb\nSize: 1`),
     "repository/Packages": entry(other, "Filename: other.deb\nSize: 2"),
     "etc/apt/sources.list.d/harmony-fleet.sources":
       `Types: deb\nURIs: copy:${folder}/fleet\nSuites: ./\nTrusted: yes\n`,
@@ -144,10 +154,32 @@ testWithApt("an upgrade takes the settings package from the fleet's repository, 
     [{ installed: "1", fleet: "2", other: "9" }, ["2"]],
     [{ installed: "3", fleet: "2", other: "9" }, []],
     [{ installed: "1", fleet: "2", selection: "hold" }, []],
+    [{ installed: "1", fleet: "2", other: "9", selection: "hold" }, []],
+    [{ fleet: "2", depends: "typo" }, []],
+    [{ installed: "1", fleet: "2", depends: "typo" }, []],
+    [{ installed: "1", fleet: "2", other: "9", depends: "typo" }, []],
   ];
   for (const [versions, expected] of cases) {
     for (const { installed, upgraded } of await simulateBoth((folder) => writeSettings(folder, versions))) {
       assertEquals([...installed, ...upgraded].map(({ to }) => to), expected, JSON.stringify(versions));
     }
+  }
+});
+
+testWithApt("settings that the fleet offers but the device lacks are missing, unless root holds them", async () => {
+  const unmet = /^settings 2 were not installed: harmony-fleet-settings : Depends: typo but it is not installable$/;
+  const preferences = "Package: harmony-fleet-settings\nPin: version 2\nPin-Priority: -1\n";
+  const cases: [SettingsVersions, RegExp][] = [
+    [{ fleet: "2", depends: "typo" }, unmet],
+    [{ installed: "1", fleet: "2", depends: "typo" }, unmet],
+    [{ installed: "1", fleet: "2", preferences }, /^settings 2 were not installed: apt kept them back/],
+    [{ installed: "1", fleet: "2", depends: "typo", selection: "hold" }, /^none$/],
+    [{ installed: "2", fleet: "2", other: "9" }, /^none$/],
+    [{ installed: "3", fleet: "2" }, /^none$/],
+    [{ other: "9" }, /^none$/],
+  ];
+  for (const [versions, expected] of cases) {
+    const missing = await askApt((folder) => writeSettings(folder, versions), (apt) => apt.missingSettings(NEVER));
+    assertMatch(missing ?? "none", expected, JSON.stringify(versions));
   }
 });

@@ -57,6 +57,9 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
         capabilities: is(state?.capabilities.map((name) => name === REBOOT_REQUEST ? REBOOT_V1 : name)),
         // The `package-` scenarios cause one.
         packageProblem: is(undefined),
+        // The scenario `settings-trial` causes the first of these.
+        undoneSettings: is(undefined),
+        settingsProblem: is(undefined),
       }),
     serverMove: is(0),
     serverTrust: is(undefined),

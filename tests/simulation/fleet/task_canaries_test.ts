@@ -209,6 +209,8 @@ type Ending = [
 const FAILED = "CanaryFailed, 1 released";
 const TIMED_OUT = "CanaryTimedOut, 1 released";
 const SKIPPED = { reason: "SourcesSkipped", firstHeartbeat: FIRST_HEARTBEAT };
+const UNDECIDED = { reason: "SettingsUndecided", firstHeartbeat: FIRST_HEARTBEAT };
+const REBOOTED: SystemUpgradePhase[] = ["upgrading", "rebooting", "failed"];
 const ENDINGS: Ending[] = [
   ["was offline", [], {}, TIMED_OUT, false],
   ["went offline while downloading", ["downloading"], {}, TIMED_OUT, false],
@@ -216,9 +218,22 @@ const ENDINGS: Ending[] = [
   ["skipped a source that is gone", ["upgrading", "failed"], SKIPPED, "DevicesFailed, 2 released", false],
   ["skipped an unreachable source", ["upgrading", "failed"], { reason: "SourcesUnreachable" }, FAILED, false],
   ["failed while installing", ["upgrading", "failed"], { reason: "UpgradeFailed" }, FAILED, true],
+  ["rejected its settings", REBOOTED, { reason: "SettingsRejected" }, FAILED, true],
+  ["is back with undecided settings", REBOOTED, UNDECIDED, FAILED, false],
+  ["is back without the settings", REBOOTED, { ...UNDECIDED, reason: "SettingsNotInstalled" }, FAILED, false],
+  ["has undecided settings, and no proof of a READY agent", REBOOTED, { reason: UNDECIDED.reason }, FAILED, true],
   ["never came back", ["upgrading", "rebooting"], {}, TIMED_OUT, true],
   ["came back without a READY agent", ["upgrading", "rebooting", "succeeded"], {}, TIMED_OUT, true],
 ];
+
+async function reportForCanary(world: World, phases: SystemUpgradePhase[], changes: Partial<SystemUpgradeStatus>) {
+  const runId = (await latestTask(world)).metadata.uid;
+  const transitions = phases.map((phase) => ({ phase, at: new Date(world.nowMs()).toISOString() }));
+  for (const phase of phases.slice(-1)) {
+    const status = systemStatus({ attemptId: runId, runId, deviceId: "canary" }, phase, { transitions, ...changes });
+    world.publish(BUCKETS.systemUpgradeStatus, systemUpgradeKey("canary", runId), bytesOf(status));
+  }
+}
 
 for (const [title, phases, changes, task, stops] of ENDINGS) {
   Deno.test(`a canary that ${title} ${stops ? "stops" : "does not stop"} its schedule`, async () => {
@@ -226,14 +241,25 @@ for (const [title, phases, changes, task, stops] of ENDINGS) {
     await applySchedule(world);
     world.canary.hasNetwork = false;
     await nextTick(world);
-    const runId = (await latestTask(world)).metadata.uid;
-    const transitions = phases.map((phase) => ({ phase, at: new Date(world.nowMs()).toISOString() }));
-    for (const phase of phases.slice(-1)) {
-      const status = systemStatus({ attemptId: runId, runId, deviceId: "canary" }, phase, { transitions, ...changes });
-      world.publish(BUCKETS.systemUpgradeStatus, systemUpgradeKey("canary", runId), bytesOf(status));
-    }
+    await reportForCanary(world, phases, changes);
     await world.run(320);
     assertEquals([await progress(world), await isStopped(world)], [task, stops]);
     assertEquals(await nextTick(world), stops ? 1 : 2);
   });
 }
+
+Deno.test("a canary with undecided settings spares its schedule only if its deployment recovers", async () => {
+  for (const recovers of [true, false]) {
+    await using world = await shop();
+    await applySchedule(world);
+    await nextTick(world);
+    while (!world.canary.isRebooting) await world.tick();
+    await reportForCanary(world, REBOOTED, UNDECIDED);
+    world.canary.isUnhealthy = true;
+    await world.run(90);
+    assertEquals(await progress(world), "CanariesReleased, 1 released");
+    world.canary.isUnhealthy = !recovers;
+    await world.run(240);
+    assertEquals([await progress(world), await isStopped(world)], [FAILED, !recovers]);
+  }
+});

@@ -88,6 +88,7 @@ function fullest(): Ledger {
       mayRemove: true,
       skippedSources: long,
       hasUnreachableSource: true,
+      missingSettings: long,
       summary: {
         withoutSources: true,
         upgraded: group,

@@ -154,14 +154,20 @@ export function policyCommand(names: readonly string[]): CommandWords {
 export const FLEET_SOURCE = "sources.list.d/harmony-fleet.sources";
 
 /** Like {@link policyCommand}, as if the fleet's repository were the only source. Leaves apt's cache files alone. */
-export function fleetPolicyCommand(name: string): CommandWords {
+export function fleetPolicyCommand(name: string, { ignoresPins = false } = {}): CommandWords {
   const settings = [
     `Dir::Etc::SourceList=${FLEET_SOURCE}`,
     "Dir::Etc::SourceParts=/dev/null",
     "Dir::Cache::pkgcache=",
     "Dir::Cache::srcpkgcache=",
+    ...ignoresPins ? ["Dir::Etc::Preferences=/dev/null", "Dir::Etc::PreferencesParts=/dev/null"] : [],
   ];
   return [...policyCommand([name]), ...settings.flatMap((setting) => ["-o", setting])];
+}
+
+/** Prints the package's name if root has put the package on hold. Needs no lock. */
+export function showHoldCommand(name: string): CommandWords {
+  return ["apt-mark", "showhold", name];
 }
 
 /** Which packages an upgrade covers. Its simulation, its download and the upgrade itself must agree on that. */

@@ -57,6 +57,7 @@ import {
   removeCommand,
   removeIndexFilesCommand,
   settleCommand,
+  showHoldCommand,
   simulateCommand,
   simulateUnphasedCommand,
   unusedCommand,
@@ -79,6 +80,7 @@ import {
   parseArchives,
   parseAudit,
   parsePolicies,
+  parseRefusal,
   parseSimulation,
   parseUnmet,
   type PlannedArchive,
@@ -198,14 +200,17 @@ export class AptPackageManager implements PackageManager {
    * so it leaves them to the first system upgrade.
    */
   async #select(signal: AbortSignal, { isPartial = false }: UpgradeScope = {}): Promise<PackageSelection> {
-    const exists = async (path: string) => await this.#options.fs.stat(path) !== null;
-    if (!await exists(`/etc/apt/${FLEET_SOURCE}`)) return { isPartial, additions: [] };
+    if (!await this.#isSubscribed()) return { isPartial, additions: [] };
     const programs = ["harmony-fleet-updater"];
-    if (await exists(RUNTIME)) programs.push("harmony-fleet-runtime");
+    if (await this.#options.fs.stat(RUNTIME) !== null) programs.push("harmony-fleet-runtime");
     const policies = await this.#policies(policyCommand([...programs, SETTINGS_PACKAGE]), signal);
-    const additions = programs.filter((name) => policies.get(name)?.isInstalled === false);
-    const settings = await this.#selectSettings(policies.get(SETTINGS_PACKAGE), signal);
+    const additions = programs.filter((name) => policies.has(name) && policies.get(name)?.installed === undefined);
+    const settings = await this.#selectSettings(policies.get(SETTINGS_PACKAGE), { isPartial, additions }, signal);
     return { isPartial, additions: [...additions, ...settings] };
+  }
+
+  async #isSubscribed(): Promise<boolean> {
+    return await this.#options.fs.stat(`/etc/apt/${FLEET_SOURCE}`) !== null;
   }
 
   /**
@@ -213,14 +218,43 @@ export class AptPackageManager implements PackageManager {
    * another source may have the settings of another fleet, under a higher version.
    *
    * @param overall What apt would choose from all sources
+   * @param others The rest of the upgrade
    */
-  async #selectSettings(overall: PackagePolicy | undefined, signal: AbortSignal): Promise<string[]> {
+  async #selectSettings(
+    overall: PackagePolicy | undefined,
+    others: PackageSelection,
+    signal: AbortSignal,
+  ): Promise<string[]> {
     if (overall === undefined) return [];
     const own = (await this.#policies(fleetPolicyCommand(SETTINGS_PACKAGE), signal)).get(SETTINGS_PACKAGE);
     if (own === undefined) return [];
-    // An ordinary upgrade is left to apt, because naming a held package would fail the whole upgrade.
-    if (own.isInstalled && own.candidate === overall.candidate) return [];
-    return [`${SETTINGS_PACKAGE}=${own.candidate}`];
+    if (own.installed !== undefined && own.candidate === overall.candidate) return [];
+    // apt fails the whole upgrade if it is asked for a package that is held, or that it cannot install.
+    if (await this.#areSettingsHeld(signal)) return [];
+    if ((await this.#simulateSettings(own.candidate, others, signal)).succeeded) {
+      return [`${SETTINGS_PACKAGE}=${own.candidate}`];
+    }
+    return own.installed === undefined ? [] : [`${SETTINGS_PACKAGE}=${own.installed}`];
+  }
+
+  async missingSettings(signal: AbortSignal): Promise<string | undefined> {
+    if (!await this.#isSubscribed()) return undefined;
+    const policies = await this.#policies(fleetPolicyCommand(SETTINGS_PACKAGE, { ignoresPins: true }), signal);
+    const own = policies.get(SETTINGS_PACKAGE);
+    if (own === undefined || own.candidate === own.installed || await this.#areSettingsHeld(signal)) return undefined;
+    const run = await this.#simulateSettings(own.candidate, { isPartial: false, additions: [] }, signal);
+    const cause = parseRefusal(wholeOutput(run)) || "apt kept them back, as it does for a pin or a skipped source";
+    return bounded(`settings ${own.candidate} were not installed: ${cause}`);
+  }
+
+  async #areSettingsHeld(signal: AbortSignal): Promise<boolean> {
+    const run = await this.#options.command(showHoldCommand(SETTINGS_PACKAGE), APT_SIMULATE_TIMEOUT_MS, signal);
+    return run.stdout.split("\n").includes(SETTINGS_PACKAGE);
+  }
+
+  #simulateSettings(version: string, others: PackageSelection, signal: AbortSignal): Promise<UnitCommandRun> {
+    const additions = [...others.additions, `${SETTINGS_PACKAGE}=${version}`];
+    return this.#options.command(simulateCommand({ ...others, additions }), APT_SIMULATE_TIMEOUT_MS, signal);
   }
 
   async #policies(words: CommandWords, signal: AbortSignal): Promise<Map<string, PackagePolicy>> {

@@ -45,6 +45,15 @@ export function parseUnmet(output: string): string[] {
   return [...new Set(names.map(packageName))];
 }
 
+/**
+ * Says in one line why apt has refused a request: its unmet dependencies, or else its first error. Empty if the output
+ * has neither.
+ */
+export function parseRefusal(output: string): string {
+  const unmet = /^The following packages have unmet dependencies:\n((?: .*\n?)+)/m.exec(output)?.[1];
+  return (unmet ?? /^E: (.*)/m.exec(output)?.[1] ?? "").replaceAll(/\s+/g, " ").trim();
+}
+
 export interface PlannedArchive {
   /** The archive's file name in apt's cache. */
   readonly fileName: string;
@@ -70,7 +79,8 @@ export function parseAudit(output: string): string[] {
 
 /** A package that is installed, or that apt could install. */
 export interface PackagePolicy {
-  readonly isInstalled: boolean;
+  /** The installed version, if there is one. */
+  readonly installed: string | undefined;
   /** The version that apt prefers, which may be the installed one. */
   readonly candidate: string;
 }
@@ -81,6 +91,6 @@ export function parsePolicies(stdout: string): Map<string, PackagePolicy> {
   return new Map(
     entries.map((
       [, name = "", installed, candidate = ""],
-    ) => [name, { isInstalled: installed !== "(none)", candidate }]),
+    ) => [name, { installed: installed === "(none)" ? undefined : installed, candidate }]),
   );
 }

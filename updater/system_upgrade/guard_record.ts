@@ -1,0 +1,61 @@
+/**
+ * The record of the settings package's guard, as the updater reads it. Pure. The guard is a shell script that works
+ * without any updater, and its states are in `deploy/apt/settings/guard/states.sh`.
+ *
+ * The package may be newer than the updater. So the updater reads the record's verdict, and never its state.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/core/defined.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
+import { SETTINGS_TEXT_MAX_CHARS, type UndoneSettings } from "../../contracts/devices/settings.ts";
+import { printable } from "../../lib/printable.ts";
+
+/**
+ * What the guard says about the installed version of the settings.
+ *
+ * - `accepted`: It has passed its trial, or root has installed it by hand.
+ * - `installed`: A task has unpacked it, and its trial begins at the next boot.
+ * - `pending`: The guard is trying it, undoing it, or checking the earlier settings for comparison.
+ * - `undecided`: It is undone, but an outage or a power cut may be to blame.
+ * - `rejected`: It is undone for good.
+ */
+export const GUARD_VERDICTS = ["accepted", "installed", "pending", "undecided", "rejected"] as const;
+
+export interface GuardRecord {
+  readonly verdict: (typeof GUARD_VERDICTS)[number];
+  readonly version: string;
+  /** The check that the version has failed. */
+  readonly cause: string;
+  /** Why a grant or another part of the settings could not be applied. */
+  readonly problem?: string;
+}
+
+/**
+ * Parses the guard's record, which has a line `NAME=VALUE` for each field. An unknown verdict counts as undecided, so
+ * that it cannot pass a canary.
+ *
+ * @param problem The content of the guard's file `problem`, if that exists
+ */
+export function parseGuardRecord(record: string, problem = ""): GuardRecord {
+  const fields = new Map(record.matchAll(/^(\w+)=(.*)$/gm).map(([, name, value]) => [name, value]));
+  const line = (value = "", maxChars = SETTINGS_TEXT_MAX_CHARS) => bounded(printable(value.trim()), maxChars);
+  return defined({
+    verdict: GUARD_VERDICTS.find((verdict) => verdict === fields.get("verdict")) ?? "undecided",
+    version: line(fields.get("version"), SHORT_TEXT_MAX_CHARS),
+    cause: line(fields.get("cause")) || "the guard's record names no cause",
+    problem: line(problem) || undefined,
+  });
+}
+
+/** Whether a task must reboot the device to give the settings a trial, even if it has no package to install. */
+export function needsBoot(record: GuardRecord | null): boolean {
+  return record?.verdict === "installed" || record?.verdict === "undecided";
+}
+
+/** The settings that the guard has undone, once it has a verdict on them. */
+export function undoneSettingsOf(record: GuardRecord | null): UndoneSettings | undefined {
+  if (record?.verdict !== "rejected" && record?.verdict !== "undecided") return undefined;
+  return { version: record.version, verdict: record.verdict, cause: record.cause };
+}
