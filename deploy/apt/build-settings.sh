@@ -9,9 +9,12 @@ NAME=harmony-fleet-settings
 USAGE='usage: build-settings.sh SETTINGS-FOLDER REPOSITORY-FOLDER'
 # Podman 5 needs these packages, but Debian only recommends them. The alternative spares older systems, which lack passt.
 DEBIAN_13_DEPENDS='passt | base-files (<< 12.4), nftables'
+CERTIFICATES=usr/local/share/ca-certificates
+
+warn() { printf 'build-settings.sh: %s\n' "$*" >&2; }
 
 die() {
-  printf 'build-settings.sh: %s\n' "$*" >&2
+  warn "$@"
   exit 1
 }
 
@@ -36,15 +39,59 @@ check_folder() {
   done
 }
 
-# The files keep their modes, except that only root may write. They are not marked as conffiles, because a system upgrade
-# would then keep a device's own version of a file.
+# The files are not marked as conffiles, because a system upgrade would then keep a device's own version of a file.
 copy_files() {
   [ -e "$folder/files" ] || return 0
   [ ! -e "$folder/files/DEBIAN" ] || die "cannot use $folder/files/DEBIAN: the build writes that folder itself"
+  [ ! -e "$folder/files/etc/$NAME" ] || die "cannot use $folder/files/etc/$NAME: devices keep their saved files there"
   cp -RP -- "$folder/files/." "$tree"
-  find "$tree" -type d -exec chmod 00755 {} +
+  make_links
+  set_modes
+  check_certificates
   check_text_files
   check_apt_files
+}
+
+# Prints the mode without which a file's program ignores the file, if there is such a mode.
+required_mode() {
+  case $1 in
+    */NetworkManager/system-connections/* | etc/netplan/* | lib/netplan/* | usr/lib/netplan/*) echo 600 ;;
+    etc/sudoers | etc/sudoers.d/*) echo 440 ;;
+    # The file belongs to root, and sshd opens it as the user.
+    */.ssh/authorized_keys | */.ssh/authorized_keys2) echo 644 ;;
+  esac
+}
+
+# git keeps only the executable bit, so a build from a clone would give other modes than a build from the first folder.
+# Files without a required mode keep theirs, except that only root may write.
+set_modes() {
+  find "$tree" -type d -exec chmod 00755 {} +
+  find "$tree" -type f -printf '%m %P\n' | while read -r mode name; do
+    required=$(required_mode "$name")
+    if [ -n "$required" ]; then
+      chmod "$required" "$tree/$name"
+    elif [ "$mode" != 644 ] && [ "$mode" != 755 ]; then
+      warn "warning: $folder/files/$name has the mode $mode, which git does not keep; a clone has 644 or 755"
+    fi
+  done
+}
+
+# Where git cannot make a link, as on Windows, it writes a text file that holds the link's target. In these places, only a
+# link has any effect.
+make_links() {
+  find "$tree" -type f \( -path '*/systemd/*.wants/*' -o -path '*/systemd/*.requires/*' -o -path "$tree/etc/localtime" \) \
+    -size -2 -printf '%P\n' | while IFS= read -r name; do
+    target=$(lines_of "files/$name")
+    case $target in *[!A-Za-z0-9/@._+-]*) ;; */*) ln -sf -- "$target" "$tree/$name" ;; esac
+  done
+}
+
+check_certificates() {
+  [ -d "$tree/$CERTIFICATES" ] || return 0
+  find "$tree/$CERTIFICATES" -type f -printf '%P\n' | while IFS= read -r name; do
+    case $name in *.crt) ! grep -q -e '^-----BEGIN CERTIFICATE-----' "$tree/$CERTIFICATES/$name" || continue ;; esac
+    warn "warning: devices will not trust $folder/files/$CERTIFICATES/$name: it must be a PEM certificate named *.crt"
+  done
 }
 
 # Whether a file is text with CRLF line endings or a UTF-8 byte order mark, or is UTF-16.
@@ -72,13 +119,27 @@ check_apt_files() {
 }
 
 # install.sh refuses to run during a system upgrade, so the package carries the installer's functions.
-add_scripts() {
+add_library() {
   mkdir -p "$tree/DEBIAN" "$library"
   for part in constants output command_line json changes upgrades_in_progress services grants support; do
     cat -- "$here/../installer/$part.sh"
   done >"$library/installer.sh"
   cat -- "$here/settings/configure.sh" >"$library/configure.sh"
-  install -m 755 -- "$here/settings/postinst.sh" "$tree/DEBIAN/postinst"
+  cat -- "$here/settings/debian_13.sh" >"$library/debian_13.sh"
+  echo 'Tells the next version that this one has saved the originals of its files.' >"$library/saves-originals"
+}
+
+# Every maintainer script is the whole guard, because dpkg runs some of them while the package's files are missing.
+add_guard() {
+  while IFS= read -r line; do
+    case $line in
+      '. "'*) part=${line#*/} && cat -- "$here/settings/${part%\"}" ;;
+      PACKAGE_VERSION=*) echo "PACKAGE_VERSION=$(sed -n 's/^Version:[[:blank:]]*//Ip' "$control" | tr -cd 'A-Za-z0-9.+~:-')" ;;
+      *) printf '%s\n' "$line" ;;
+    esac
+  done <"$here/settings/guard.sh" >"$work/guard"
+  for script in preinst postinst prerm postrm; do install -m 755 -- "$work/guard" "$tree/DEBIAN/$script"; done
+  find "$tree" \( -path "$tree/DEBIAN" -o -path "$library" \) -prune -o ! -type d -printf '#path /%P\n' >>"$tree/DEBIAN/preinst"
 }
 
 add_grants() {
@@ -103,11 +164,15 @@ add_control() {
   sed -Ezi 's/\nDepends:[[:blank:]]*\n([^[:blank:]]|$)/\n\1/I' "$control"
   # Devices install only a higher version, and the time always rises.
   grep -qi '^Version:' "$control" || date -u '+Version: %Y%m%d.%H%M%S' >>"$control"
-  [ -s "$library/debian-13-devices" ] || return 0
+  [ ! -d "$tree/$CERTIFICATES" ] || add_dependencies ca-certificates
+  [ ! -s "$library/debian-13-devices" ] || add_dependencies "$DEBIAN_13_DEPENDS"
+}
+
+add_dependencies() {
   if grep -qi '^Depends:' "$control"; then
-    sed -i "s/^Depends:/& $DEBIAN_13_DEPENDS,/I" "$control"
+    sed -i "s/^Depends:/& $1,/I" "$control"
   else
-    echo "Depends: $DEBIAN_13_DEPENDS" >>"$control"
+    echo "Depends: $1" >>"$control"
   fi
 }
 
@@ -144,8 +209,9 @@ library=$tree/usr/lib/$NAME
 
 check_folder
 copy_files
-add_scripts
+add_library
 add_grants
 add_devices
 add_control
+add_guard
 pack

@@ -10,10 +10,8 @@ export LC_ALL=C
 here=${0%/*}
 # shellcheck source=/dev/null
 . "$here/installer.sh"
-
-MAIL_SERVER_PIN=/etc/apt/preferences.d/harmony-fleet-debian-13
-# Exists on a device that has been listed for Debian 13. Such a device cannot go back to Debian 12.
-MOVE_MARK=$CONFIG/debian-13
+# shellcheck source=/dev/null
+. "$here/debian_13.sh"
 
 # Replaces the installer's record of pending restarts. The reboot after the system upgrade restarts everything.
 mark() { :; }
@@ -43,9 +41,6 @@ own_id() {
 }
 
 is_listed() { grep -Fqx -e "$(own_id)" "$here/debian-13-devices"; }
-
-# runs_release PATTERN: whether the code name of the device's OS release matches.
-runs_release() { grep -Eqx "VERSION_CODENAME=\"?($1)\"?" "$root/etc/os-release"; }
 
 prepare_debian_13() {
   is_listed || [ -e "$root$MOVE_MARK" ] || return 0
@@ -79,12 +74,8 @@ EOF
   put_file "$work/pin" "$MAIL_SERVER_PIN" 644 root:root ''
 }
 
-# switch_suites PATH: changes the suites of a source file, but not a URL or a key's path that has "bookworm" in it.
 switch_suites() {
-  # The fleet's own repository must keep working, because every correction arrives through it.
-  [ "$1" != "$APT_SOURCE" ] || return 0
-  ! grep -q '# *keep-suites' "$root$1" || return 0
-  sed -E ':again; s,([[:space:]:])bookworm([-/[:space:]]|$),\1trixie\2,; t again' "$root$1" >"$work/source"
+  source_for_debian_13 "$1" "$root$1" >"$work/source"
   # The mode stays, because a source may hold a password.
   cmp -s -- "$work/source" "$root$1" || put_file "$work/source" "$1" "$(stat -Lc %a "$root$1")" root:root ''
 }

@@ -1,77 +1,9 @@
 /** Builds the example of a settings package, and installs it with the real dpkg into a temporary folder. */
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
-import { cpSync, existsSync } from "node:fs";
-import { dirname } from "node:path";
-import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
-import { findProgram } from "../../../testing/find_program.ts";
-import { type ProgramResult, runProgram, tryProgram } from "../../../testing/run_program.ts";
+import { runProgram } from "../../../testing/run_program.ts";
+import { CONFIG, DEBIAN_12, PIN, SOURCES, test } from "./workspace.ts";
 
-const CONFIG = "device/etc/harmony-fleet";
-const SOURCES = "device/etc/apt/sources.list";
-const PIN = "device/etc/apt/preferences.d/harmony-fleet-debian-13";
 const HOST_FILE = "etc/systemd/journald.conf.d/50-fleet-settings.conf";
-const DEBIAN_12 = "deb http://mirror.example/debian bookworm main\n";
-
-/** A folder with a team's copy of the example in `settings/`, and the files of the device `till-1` in `device/`. */
-class Workspace {
-  constructor(readonly folder: string) {}
-
-  write(files: Readonly<Record<string, string>>): void {
-    for (const [path, text] of Object.entries(files)) {
-      Deno.mkdirSync(dirname(`${this.folder}/${path}`), { recursive: true });
-      Deno.writeTextFileSync(`${this.folder}/${path}`, text);
-    }
-  }
-
-  read(path: string): string {
-    return Deno.readTextFileSync(`${this.folder}/${path}`);
-  }
-
-  has(path: string): boolean {
-    return existsSync(`${this.folder}/${path}`);
-  }
-
-  build(): Promise<ProgramResult> {
-    return tryProgram(`${REPOSITORY_ROOT}/deploy/apt/build-settings.sh`, ["settings", "apt"], { cwd: this.folder });
-  }
-
-  /** Builds and installs the package, and returns dpkg's error output. */
-  async install(): Promise<string> {
-    const built = await this.build();
-    assertEquals([built.code, built.err], [0, ""]);
-    const path = `${this.folder}/${built.out.trim()}`;
-    const options = [
-      `--root=${this.folder}/device`,
-      "--log=/dev/null",
-      "--force-not-root,script-chrootless,depends,bad-path,confold",
-    ];
-    const { code, err } = await tryProgram("dpkg", [...options, "--install", path]);
-    assertEquals(code, 0, err);
-    await Deno.remove(path);
-    return err;
-  }
-}
-
-const ignore = findProgram("dpkg") === null;
-
-function test(title: string, fn: (space: Workspace) => Promise<void>): void {
-  Deno.test(ignore ? `${title} (skipped: needs dpkg)` : title, { ignore }, async () => {
-    const space = new Workspace(await Deno.makeTempDir({ prefix: "fleet settings " }));
-    try {
-      cpSync(`${REPOSITORY_ROOT}/examples/settings`, `${space.folder}/settings`, { recursive: true });
-      space.write({
-        [`${CONFIG}/agent.json`]: '{ "deviceId": "till-1" }',
-        [SOURCES]: DEBIAN_12,
-        "device/etc/os-release": "VERSION_CODENAME=bookworm\n",
-        "device/run/utmp": "",
-        "device/var/lib/dpkg/status": "",
-      });
-      await fn(space);
-    } finally {
-      await Deno.remove(space.folder, { recursive: true });
-    }
-  });
-}
 
 test("the example as shipped brings its file and its package, and leaves grants and sources alone", async (space) => {
   space.write({ [`device/${HOST_FILE}`]: "by hand", [`${CONFIG}/allowed-devices`]: "/dev/snd\n" });
@@ -80,6 +12,49 @@ test("the example as shipped brings its file and its package, and leaves grants 
   assertMatch(space.read("device/var/lib/dpkg/status"), /^Depends: usbutils$/m);
   assertEquals([space.read(SOURCES), space.read(`${CONFIG}/allowed-devices`)], [DEBIAN_12, "/dev/snd\n"]);
   assertEquals([PIN, `${CONFIG}/support.json`, "device/etc/sysctl.d"].filter((path) => space.has(path)), []);
+});
+
+test("the example enables its timer, with a link that the build has made of a text file", async (space) => {
+  await space.install();
+  const units = `${space.folder}/device/etc/systemd/system`;
+  const link = `${units}/timers.target.wants/delete-old-logs.timer`;
+  assertEquals(await Deno.realPath(link), await Deno.realPath(`${units}/delete-old-logs.timer`));
+});
+
+test("files get the modes that their programs need, and the build warns of a mode that git would lose", async (space) => {
+  const modes = {
+    "etc/NetworkManager/system-connections/shop.nmconnection": [0o644, "600"],
+    "etc/netplan/50-shop.yaml": [0o644, "600"],
+    "etc/sudoers.d/support": [0o644, "440"],
+    "home/admin/.ssh/authorized_keys": [0o600, "644"],
+    "usr/local/bin/tool": [0o775, "755"],
+    "etc/plain.conf": [0o664, "644"],
+    "etc/wireguard/wg0.conf": [0o600, "600"],
+  } as const;
+  for (const [path, [mode]] of Object.entries(modes)) {
+    space.write({ [`settings/files/${path}`]: "text" });
+    await Deno.chmod(`${space.folder}/settings/files/${path}`, mode);
+  }
+  const { err, out } = await space.build();
+  assertMatch(err, /^[^\n]*warning: settings\/files\/etc\/wireguard\/wg0.conf has the mode 600, which git[^\n]*\n$/);
+  await space.dpkg("--install", out.trim());
+  for (const [path, [, mode]] of Object.entries(modes)) assertEquals(space.mode(`device/${path}`), mode, path);
+});
+
+test("the list of CAs is rebuilt when a certificate comes or goes, and the build warns of a useless one", async (space) => {
+  const certificate = "settings/files/usr/local/share/ca-certificates/shop.crt";
+  const rebuilds = () => space.takeCalls().filter((call) => call.endsWith("device update-ca-certificates")).length;
+  space.write({ [certificate]: "-----BEGIN CERTIFICATE-----\n" });
+  await space.install();
+  assertMatch(space.read("device/var/lib/dpkg/status"), /^Depends: ca-certificates, usbutils$/m);
+  assertEquals(rebuilds(), 1);
+  space.remove(certificate);
+  for (const expected of [1, 0]) {
+    await space.install();
+    assertEquals(rebuilds(), expected);
+  }
+  space.write({ [certificate.replace(".crt", ".pem")]: "-----BEGIN CERTIFICATE-----\n" });
+  assertStringIncludes((await space.build()).err, "shop.pem: it must be a PEM certificate named *.crt");
 });
 
 test("the example's grants work when saved on Windows, and a later version withdraws them", async (space) => {
@@ -123,8 +98,13 @@ test("a grant that cannot be applied fails neither dpkg nor the change of source
     "settings/debian-13-devices": "till-1",
     [`${CONFIG}/support.json`]: "{",
   });
-  assertMatch(await space.install(), /support.json: it is not a JSON object.*\n.*apply_grants failed/);
+  assertMatch(await space.install(), /apply_grants failed: .*support.json: it is not a JSON object/);
   assertStringIncludes(space.read(SOURCES), "trixie");
+  assertMatch((await space.record())?.problem ?? "", /^apply_grants failed: cannot change .*support.json: it is not/);
+
+  space.write({ "settings/files/etc/harmony-fleet/support.json": "{}" });
+  await space.install();
+  assertEquals((await space.record())?.problem, undefined);
 });
 
 test("a listed device gets Debian 13's suites in both formats, and keeps its URLs, keys and fleet source", async (space) => {

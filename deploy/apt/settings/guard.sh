@@ -1,0 +1,166 @@
+#!/bin/sh
+# The guard of the settings package. It saves the device's own files, puts settings from a task on trial at the next boot,
+# and undoes them if they cut the device off (docs/design/system-upgrades.md#the-trial-of-settings).
+#
+# build-settings.sh joins this script and its parts, and makes that each maintainer script of the package. The preinst
+# also copies itself to $GUARD, from where systemd runs "guard.sh watch", and the updater runs "guard.sh retry TASK".
+#
+# shellcheck source-path=SCRIPTDIR disable=SC2034,SC2119,SC2120 # The guard uses only a part of the installer's files.
+
+set -eu
+umask 022
+export LC_ALL=C
+
+# The build fills this in, and appends a line "#path PATH" for each of the package's files to the preinst.
+PACKAGE_VERSION=''
+
+NAME=harmony-fleet-settings
+PACKAGE_FOLDER=/usr/lib/$NAME
+# The guard's files lie on the root file system, because a bad fstab may leave /var unmounted.
+GUARD=/etc/$NAME
+RECORD=$GUARD/record
+# The paths of the version that dpkg has.
+SHIPPED=$GUARD/shipped
+# Why a grant or another part of the settings could not be applied.
+PROBLEM=$GUARD/problem
+
+root=${DPKG_ROOT:-}
+DPKG_DATABASE=${DPKG_ADMINDIR:-$root/var/lib/dpkg}
+here=${0%/*}
+
+# shellcheck source=../../installer/constants.sh
+. "$here/../../installer/constants.sh"
+# shellcheck source=../../installer/json.sh
+. "$here/../../installer/json.sh"
+# shellcheck source=debian_13.sh
+. "$here/debian_13.sh"
+# shellcheck source=guard/states.sh
+. "$here/guard/states.sh"
+# shellcheck source=guard/actions.sh
+. "$here/guard/actions.sh"
+# shellcheck source=guard/switching.sh
+. "$here/guard/switching.sh"
+# shellcheck source=guard/originals.sh
+. "$here/guard/originals.sh"
+# shellcheck source=guard/file_sets.sh
+. "$here/guard/file_sets.sh"
+# shellcheck source=guard/system.sh
+. "$here/guard/system.sh"
+
+say() { printf '%s %s\n' "$NAME" "$*" || :; }
+warn() { printf '%s: %s\n' "$NAME" "$*" >&2 || :; }
+
+# attempt COMMAND...: runs a command that ends at its first error, and sets $attempt_code. In "COMMAND || ...", the shell
+# would ignore the command's errors.
+attempt() {
+  set +e
+  (
+    set -e
+    "$@"
+  )
+  attempt_code=$?
+  set -e
+}
+
+# If this fails, dpkg unpacks nothing.
+before_unpack() {
+  mkdir -p -- "$root$GUARD"
+  lock_and_read
+  discard_set aborted
+  adopt_unguarded_files
+  printf '%s\n' "$RECORD" "$SHIPPED" "$(index_of originals)" >"$work/bookkeeping"
+  save_files aborted "$work/bookkeeping"
+  put_copy "$0" "$root$GUARD/guard.sh"
+  unpacking_task=$(running_task)
+  sed -n 's/^#path //p' "$0" | canonical_paths >"$work/shipped"
+  put_copy "$work/shipped" "$root$SHIPPED"
+  [ -z "$unpacking_task" ] || prepare_trial
+  begin_record "$PACKAGE_VERSION" "$unpacking_task"
+  if [ -n "$unpacking_task" ]; then fire TaskUnpacks; else fire RootUnpacks; fi
+  save_originals
+}
+
+# dpkg has put back the files of the version before, so that version's verdict must return too.
+after_aborted_unpack() {
+  lock_and_read
+  restore_set aborted
+  discard_set aborted
+}
+
+after_unpack() {
+  # If something else installed the package, the next system upgrade still reboots.
+  touch "$root/run/reboot-required" || :
+  lock_and_read
+  discard_set aborted
+  case $state in
+    accepted)
+      configure_settings
+      tidy
+      ;;
+    unpacking)
+      configure_settings
+      discard_set new
+      fire Configured
+      ;;
+    # A boot has come between dpkg's two steps. The guard has configured the version itself, and may have undone it since.
+    *) ;;
+  esac
+}
+
+# after_replacement VERSION: a package without a guard has not told the record that it replaces this one.
+after_replacement() {
+  lock_and_read
+  ! dpkg --compare-versions "$version" eq "$1" || return 0
+  begin_record "$1" ''
+  fire RootUnpacks
+}
+
+# After a rollback, some of the files that dpkg is about to delete are the device's own.
+before_removal() {
+  lock_and_read
+  : >"$root$SHIPPED"
+  save_originals
+}
+
+after_removal() {
+  [ -d "$root$GUARD" ] || return 0
+  lock_and_read
+  return_originals
+  disable_service
+  delete_file "$root$UNITS/$SERVICE"
+  rm -rf -- "$root${GUARD:?}"
+}
+
+# retry TASK: puts an undecided version in place again. The task then reboots the device.
+retry() {
+  lock_and_read
+  [ "$(column_of_state VERDICT)" = undecided ] && has_set new || return 0
+  prepare_retry
+  task=$1 boots=0 tries=0
+  fire TaskRetries
+  switch_to_new
+  fire Configured
+}
+
+# A half-configured package would fail every system upgrade, and keep the device from rebooting.
+never_fail() {
+  attempt "$@"
+  [ "$attempt_code" = 0 ] || warn "$1 failed"
+}
+
+work=$(mktemp -d)
+trap 'rm -rf -- "$work"' EXIT
+# apt fetches the index as another user.
+chmod 711 "$work"
+
+case ${DPKG_MAINTSCRIPT_NAME:-guard}:${1:-} in
+  preinst:install | preinst:upgrade) before_unpack ;;
+  postrm:abort-install | postrm:abort-upgrade) never_fail after_aborted_unpack ;;
+  postinst:configure) never_fail after_unpack ;;
+  postrm:upgrade) never_fail after_replacement "$2" ;;
+  prerm:remove) never_fail before_removal ;;
+  postrm:remove | postrm:purge) never_fail after_removal ;;
+  guard:watch) watch ;;
+  guard:retry) retry "$2" ;;
+  guard:*) echo 'usage: guard.sh watch | retry TASK' >&2 && exit "$EXIT_USAGE" ;;
+esac

@@ -1,0 +1,211 @@
+# The actions of the table in states.sh. Each fires one event, unless its state is final for this boot.
+
+# The lab lowers these two. Both count from the start of the guard's service, which is among the first units of a boot.
+# How long either set of files has to pass both checks, in seconds.
+TRIAL_SECONDS=${TRIAL_SECONDS:-600}
+# Good files that pass this soon leave little time in which an outage could have ended.
+QUICK_SECONDS=${QUICK_SECONDS:-120}
+# Settings that take the device down must not do so forever.
+BOOTS_MAX=3
+# The good files may be for a network that is gone, so the new ones get further tries. Each costs two reboots.
+FIRST_TRY_SECONDS=86400
+LATER_TRY_SECONDS=$((7 * 86400))
+# Each try of apt costs metered data.
+APT_POLL_SECONDS=10
+OFFLINE_POLL_SECONDS=30
+
+# Runs at each boot until the version has a verdict and the device is online.
+watch() {
+  is_read_only=no
+  [ -w "$root$GUARD" ] || { is_read_only=yes && remount_writable; }
+  lock_and_read
+  # systemd also starts the service after a crash, and in the very boot in which dpkg has enabled it.
+  is_booting=no
+  if [ "$boot" != "$(boot_id)" ]; then
+    is_booting=yes
+    started=$(uptime_seconds)
+    boots=$((boots + 1))
+    fire Booted
+  fi
+  acted_in=''
+  while [ "$state" != "$acted_in" ]; do
+    acted_in=$state
+    action=$(column_of_state ACTION)
+    [ "${action:--}" = - ] || "$action"
+  done
+  let_boot_continue
+}
+
+# A file of the settings may lie on any file system, and so may dpkg's database.
+await_mounts() { await "$MOUNTS_SECONDS" are_mounts_settled; }
+
+# dpkg did not configure the package, because the power failed or another package did.
+inspect_unpack() {
+  await_mounts
+  # shellcheck disable=SC2016 # dpkg's own variables
+  unpacked=$(query_dpkg --show --showformat='${db:Status-Status} ${Version}' "$NAME") || :
+  case ${unpacked% *} in '' | not-installed | config-files | half-installed) unpacked=none ;; esac
+  if [ "$unpacked" != none ] && dpkg --compare-versions "${unpacked#* }" eq "$version"; then
+    save_new_files
+    boots=0
+    fire UnpackWasWhole
+  else
+    # Only dpkg can complete these files, which it does in the next task.
+    discard_set new
+    cause='the device went down while dpkg was unpacking them' is_suspect=no
+    fire UnpackWasCut
+  fi
+}
+
+check_new() {
+  if [ "$boots" -gt "$BOOTS_MAX" ]; then
+    cause="$BOOTS_MAX boots in a row ended before the trial did" is_suspect=no
+    fire Failed
+  elif unlocked run_agent_check && unlocked run_apt_check; then
+    cause=''
+    fire Passed
+  else
+    is_suspect=yes
+    fire Failed
+  fi
+}
+
+# Each of the two checks sets $cause if it fails.
+run_agent_check() {
+  let_boot_continue
+  # The next boot would find no guard to remount the file system.
+  [ "$is_read_only" = no ] || { cause='the root file system stayed read-only' && return 1; }
+  if ! retry_until "$((started + TRIAL_SECONDS))" "$POLL_SECONDS" has_boot_ended; then
+    status=$(agent_status)
+    cause="the agent did not become ready${status:+: $status}"
+    return 1
+  fi
+  ! is_in_emergency_mode || { cause='the boot ended in emergency mode' && return 1; }
+}
+
+has_boot_ended() { is_agent_ready || is_in_emergency_mode; }
+
+run_apt_check() {
+  let_boot_continue
+  has_copy good "$APT_SOURCE" || return 0
+  check_end=$((started + TRIAL_SECONDS))
+  : >"$work/apt-error"
+  ! retry_until "$check_end" "$APT_POLL_SECONDS" try_repository || return 0
+  error=$(cat "$work/apt-error")
+  cause="apt did not reach the fleet's repository${error:+: $error}"
+  return 1
+}
+
+# The last try is usually cut off by the deadline, so the error comes from an earlier one.
+try_repository() {
+  ! reaches_repository "$check_end" || return 0
+  [ -z "$(apt_error)" ] || apt_error >"$work/apt-error"
+  return 1
+}
+
+save_new() {
+  unlocked await_idle
+  await_mounts
+  # Without the new files, the version cannot be tried again. The device must get its good files all the same.
+  attempt save_new_files
+  [ "$attempt_code" = 0 ] || discard_set new
+  fire Saved
+}
+
+restore_good() {
+  await_mounts
+  switch_to_good
+  undone_at=$(date +%s)
+  fire Switched
+}
+
+apply_new() {
+  await_mounts
+  switch_to_new
+  boots=0
+  fire Switched
+}
+
+# Asks systemd directly, because logind does not run in emergency mode, and an inhibitor must not strand the device.
+reboot_device() {
+  unlocked await_idle
+  systemctl --no-block --job-mode=replace-irreversibly start reboot.target
+}
+
+check_agent() {
+  if [ "$is_suspect" = no ]; then
+    fire NothingToCompare
+  elif unlocked keeping_cause run_agent_check; then
+    fire AgentReady
+  else
+    fire Failed
+  fi
+}
+
+check_apt() {
+  if ! unlocked keeping_cause run_apt_check; then
+    fire Failed
+  elif [ "$(uptime_seconds)" -le "$((started + QUICK_SECONDS))" ]; then
+    fire PassedQuickly
+  elif [ -n "$late_task" ] && [ "$late_task" != "$task" ]; then
+    fire PassedLateAgain
+  else
+    late_task=$task
+    fire PassedLate
+  fi
+}
+
+# Runs a check on the good files. The record goes on saying why the new files failed.
+keeping_cause() { ("$@"); }
+
+await_nats() {
+  # The clock was ahead at the rollback.
+  if [ "$undone_at" -gt "$(date +%s)" ]; then
+    undone_at=$(date +%s)
+    write_record
+  fi
+  if [ "$is_booting" = yes ] && is_try_due "$LATER_TRY_SECONDS"; then
+    begin_own_try
+  elif unlocked await_nats_or_first_try; then
+    fire NatsReached
+  else
+    begin_own_try
+  fi
+}
+
+# Fails when the first try is due. That is the only try for which the guard reboots a running device.
+await_nats_or_first_try() {
+  until has_reached_nats; do
+    [ "$tries" != 0 ] || ! is_try_due "$FIRST_TRY_SECONDS" || return 1
+    let_boot_continue
+    sleep "$OFFLINE_POLL_SECONDS"
+  done
+}
+
+# is_try_due SECONDS: whether the new files have been undone for so long, and may be tried now.
+is_try_due() {
+  has_set new && [ "$(date +%s)" -ge "$((undone_at + $1))" ] || return 1
+  await_mounts
+  ! is_on_hold
+}
+
+begin_own_try() {
+  unlocked await_idle
+  prepare_retry
+  tries=$((tries + 1))
+  fire TryIsDue
+}
+
+# The good files are saved afresh, because root may have edited them since the rollback.
+prepare_retry() {
+  prepare_trial
+  save_originals
+}
+
+tidy() {
+  discard_set good
+  [ "$state" = undecided ] || discard_set new
+  forget_returned_originals
+  release_reserve
+  disable_service
+}

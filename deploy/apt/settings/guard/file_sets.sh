@@ -1,0 +1,111 @@
+# Saves files of the device in named sets, and puts them back. Every change is on disk when its function returns.
+#
+# A set is a folder in $GUARD. Its index, "paths", has one path on each line, and "files" has the copies. A path that is in
+# the index but has no copy did not exist. The index is written last, so a power cut never adds half a file to a set.
+
+# A link counts as a file, whatever it points to.
+is_file() { [ -L "$1" ] || [ -f "$1" ]; }
+is_folder() { [ -d "$1" ] && [ ! -L "$1" ]; }
+lines_in() { [ ! -e "$1" ] || cat -- "$1"; }
+
+index_of() { echo "$GUARD/$1/paths"; }
+paths_of() { lines_in "$root$(index_of "$1")"; }
+has_copy() { is_file "$root$GUARD/$1/files$2"; }
+has_set() { [ -e "$root$(index_of "$1")" ]; }
+
+# without FILE, and also_in FILE: filter the paths on standard input by those in the file.
+without() { grep -Fvx -f "$1" || [ $? = 1 ]; }
+also_in() { grep -Fx -f "$1" || [ $? = 1 ]; }
+
+# make_folder FOLDER MODEL: creates a folder and its parents like the model and its parents. dpkg deletes a folder with
+# its last file, even a user's ~/.ssh.
+make_folder() {
+  [ ! -d "$1/" ] || return 0
+  make_folder "${1%/*}" "${2%/*}"
+  mkdir -- "$1"
+  if [ -d "$2" ]; then
+    chown --reference="$2/" -- "$1"
+    chmod --reference="$2/" -- "$1"
+  fi
+  sync -- "${1%/*}/"
+}
+
+# put_copy FROM TO: replaces a file or a link at once. Programs that read a whole folder ignore the temporary name.
+put_copy() {
+  cp -aT --remove-destination -- "$1" "$2.dpkg-new" || return
+  [ -L "$1" ] || sync -- "$2.dpkg-new" || return
+  mv -fT -- "$2.dpkg-new" "$2" && sync -- "${2%/*}/"
+}
+
+# put_file_like FROM TO: like put_copy, but also prepares the place, and works on a full disk.
+put_file_like() {
+  # Another version of the settings had a folder in this place.
+  ! is_folder "$2" || find "$2" -depth -type d -empty -delete
+  make_folder "${2%/*}" "${1%/*}" || return
+  ! put_copy "$1" "$2" || return 0
+  # A hard link needs no space. It is only the second choice, because cron ignores a file that has two names.
+  rm -f -- "$2.dpkg-new" && ln -fPT -- "$1" "$2" && sync -- "${2%/*}/"
+}
+
+# Also deletes what dpkg leaves of the file if the power fails.
+delete_file() {
+  is_file "$1" || is_file "$1.dpkg-new" || return 0
+  rm -f -- "$1" "$1.dpkg-new" && sync -- "${1%/*}/"
+}
+
+# save_file SET PATH: replaces the set's copy of a path. A caller that adds a path must add it to the index.
+save_file() {
+  copy=$root$GUARD/$1/files$2
+  if is_file "$root$2"; then put_file_like "$root$2" "$copy"; else delete_file "$copy"; fi
+}
+
+# save_files SET FILE: adds the paths that the file lists to the set. A path that the set already has keeps its copy.
+save_files() {
+  open_set "$1"
+  paths_of "$1" >"$work/index"
+  sort -u -- "$2" | without "$work/index" >"$work/unsaved"
+  while IFS= read -r path; do
+    save_file "$1" "$path"
+    printf '%s\n' "$path" >>"$work/index"
+  done <"$work/unsaved"
+  write_index "$1" "$work/index"
+}
+
+# Only root may read a set, because a copy must not be easier to reach than its original.
+open_set() { install -d -m 700 -- "$root$GUARD/$1" "$root$GUARD/$1/files"; }
+
+write_index() { put_copy "$2" "$root$(index_of "$1")"; }
+
+# restore_files SET FILE: puts back the paths that the file lists. One file that resists, such as an immutable one, must
+# not keep back the others.
+restore_files() {
+  copies=$root$GUARD/$1/files
+  # Deletions go first, because a file may have to take the place of a folder, or a folder that of a file.
+  while IFS= read -r path; do
+    has_copy "$1" "$path" || delete_file "$root$path" || warn "cannot delete $path"
+  done <"$2"
+  while IFS= read -r path; do
+    ! has_copy "$1" "$path" || put_file_like "$copies$path" "$root$path" || warn "cannot put back $path"
+  done <"$2"
+  refresh_certificates "$2"
+}
+
+restore_set() {
+  paths_of "$1" >"$work/restored"
+  restore_files "$1" "$work/restored"
+}
+
+# The index goes first, because it would make a half-deleted set say that files did not exist.
+discard_set() {
+  [ -d "$root$GUARD/$1" ] || return 0
+  rm -f -- "$root$(index_of "$1")"
+  sync -- "$root$GUARD/$1"
+  rm -rf -- "$root${GUARD:?}/$1"
+}
+
+# refresh_certificates FILE: rebuilds the system's list of CAs if one of the listed paths belongs to it.
+refresh_certificates() {
+  grep -q '^/usr/local/share/ca-certificates/' "$1" || return 0
+  ${root:+chroot "$root"} update-ca-certificates 9<&- || note_problem 'update-ca-certificates failed'
+  sync --file-system -- "$root/etc"
+}

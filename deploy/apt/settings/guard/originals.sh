@@ -1,0 +1,103 @@
+# Keeps the device's own version of each file that the settings replace, and puts it back when the file leaves them.
+#
+# The index of the set "originals" names the paths that hold a file of the settings. After a rollback, dpkg's list does not.
+
+# The paths whose originals are lost, because a package without this guard has overwritten them.
+LOST_ORIGINALS=$GUARD/originals/lost
+# The device needs these files, although no package lists them.
+VITAL_FILES='/etc/hosts /etc/hostname /etc/fstab /etc/localtime /etc/resolv.conf /etc/ssh/sshd_config'
+
+# Gives a file one name on a system where /lib is a link to /usr/lib.
+canonical_paths() {
+  if [ -L "$root/lib" ]; then sed -E 's,^/(s?bin|lib(32|64|x32)?)/,/usr&,'; else cat; fi
+}
+
+query_dpkg() { dpkg-query --admindir="$DPKG_DATABASE" "$@" 2>/dev/null; }
+
+# Prints the files that dpkg will delete unless the next version has them.
+files_known_to_dpkg() {
+  query_dpkg --listfiles "$NAME" | grep '^/' | grep -v "^$PACKAGE_FOLDER/" | canonical_paths | while IFS= read -r path; do
+    # dpkg's list does not tell a link from a folder. To delete the link /lib would destroy the system.
+    [ -d "$root$path" ] || printf '%s\n' "$path"
+  done
+}
+
+# Adds the files of an installed package that has saved no originals to the index.
+adopt_unguarded_files() {
+  open_set originals
+  ! query_dpkg --listfiles "$NAME" | grep -Fqx "$PACKAGE_FOLDER/saves-originals" || return 0
+  paths_of originals >"$work/index"
+  files_known_to_dpkg | without "$work/index" >"$work/adopted"
+  [ -s "$work/adopted" ] || return 0
+  lines_in "$root$LOST_ORIGINALS" | sort -u - "$work/adopted" >"$work/lost"
+  put_copy "$work/lost" "$root$LOST_ORIGINALS"
+  cat "$work/adopted" >>"$work/index"
+  write_index originals "$work/index"
+}
+
+# Prints the files that the system needs. dpkg --search no longer finds the owner of a file that the settings have replaced.
+files_of_system() {
+  # shellcheck disable=SC2086 # a list of words
+  printf '%s\n' $VITAL_FILES
+  # shellcheck disable=SC2016 # dpkg's own variable
+  query_dpkg --show --showformat='${Conffiles}\n' | sed -En 's,^ (/.*) ([0-9a-f]{32}|newconffile).*,\1,p'
+  find "$DPKG_DATABASE/info" -name '*.md5sums' ! -name "$NAME.md5sums" -exec sed 's,^[0-9a-f]*  ,/,' {} +
+}
+
+# A file whose original is lost becomes its own original when it leaves the settings, if the system needs it.
+keep_needed_files() {
+  paths_of originals >"$work/index"
+  lines_in "$root$LOST_ORIGINALS" | also_in "$work/index" | without "$root$SHIPPED" >"$work/leaving"
+  [ -s "$work/leaving" ] || return 0
+  files_of_system | canonical_paths | also_in "$work/leaving" >"$work/needed"
+  while IFS= read -r path; do
+    # The file is missing if dpkg has deleted it in a run that was then interrupted.
+    ! is_file "$root$path" || save_file originals "$path"
+  done <"$work/needed"
+}
+
+# Saves the device's own files among those that are about to be overwritten or deleted.
+save_originals() {
+  files_known_to_dpkg | cat - "$root$SHIPPED" >"$work/endangered"
+  save_files originals "$work/endangered"
+  keep_needed_files
+}
+
+return_originals() {
+  paths_of originals | without "$root$SHIPPED" >"$work/left"
+  [ -s "$work/left" ] || return 0
+  [ ! -e "$root$MOVE_MARK" ] || move_sources_to_debian_13 originals
+  restore_files originals "$work/left"
+  paths_of originals | also_in "$root$SHIPPED" >"$work/index"
+  write_index originals "$work/index"
+}
+
+# A rollback brings back an earlier index, so the copies of returned files stay until the trial is over.
+forget_returned_originals() {
+  paths_of originals >"$work/index"
+  find "$root$GUARD/originals/files" ! -type d -printf '/%P\n' | without "$work/index" | while IFS= read -r path; do
+    delete_file "$root$GUARD/originals/files$path"
+  done
+  find "$root$GUARD/originals/files" -mindepth 1 -type d -empty -delete
+  [ -e "$root$LOST_ORIGINALS" ] || return 0
+  also_in "$work/index" <"$root$LOST_ORIGINALS" >"$work/lost"
+  put_copy "$work/lost" "$root$LOST_ORIGINALS"
+}
+
+# move_sources_to_debian_13 SET: changes the suites in the set's copies of apt sources.
+move_sources_to_debian_13() {
+  paths_of "$1" | grep -Ex '/etc/apt/sources\.list(\.d/[^/]*\.(list|sources))?' | while IFS= read -r path; do
+    copy=$root$GUARD/$1/files$path
+    [ -f "$copy" ] || continue
+    source_for_debian_13 "$path" "$copy" >"$work/edited"
+    edit_copy "$copy"
+  done
+}
+
+# edit_copy COPY: gives a saved file the content of $work/edited.
+edit_copy() {
+  ! cmp -s -- "$work/edited" "$1" || return 0
+  chmod --reference="$1" -- "$work/edited"
+  put_copy "$work/edited" "$1"
+  rm -- "$work/edited"
+}

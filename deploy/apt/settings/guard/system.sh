@@ -1,0 +1,167 @@
+# What the guard asks of systemd, the agent, the updater and apt.
+
+AGENT=fleet-agent.service
+SERVICE=fleet-settings-trial.service
+SERVICE_LINK=$UNITS/sysinit.target.wants/$SERVICE
+HOLD_FILE=$STATE/updater/hold.json
+
+POLL_SECONDS=2
+# systemd gives up on a missing disk after 90 seconds.
+MOUNTS_SECONDS=120
+# The updater's own limit for a run of dpkg.
+DPKG_SECONDS=10800
+# Longer than an agent upgrade that makes progress. The updater completes or undoes an interrupted one after the reboot.
+UPDATER_SECONDS=1800
+# The updater ignores a hold that ends later than this, because a wrong clock must have set it.
+HOLD_MAX_SECONDS=$((2 * 90 * 86400))
+
+# An image has no boot id.
+boot_id() { lines_in "$root/proc/sys/kernel/random/boot_id"; }
+uptime_seconds() { cut -d . -f 1 "$root/proc/uptime"; }
+property() { systemctl show --property "$2" --value "$1"; }
+
+# Prints the id of the task that runs this script, if one does. Every updater runs apt in a unit of this name.
+running_task() {
+  lines_in "$root/proc/self/cgroup" | sed -n 's,.*/fleet-system-upgrade-\([0-9a-f-]\{36\}\)\.service.*,\1,p' | head -n 1
+}
+
+enable_service() {
+  cat >"$work/unit" <<EOF
+# Written by the package $NAME.
+[Unit]
+Description=Trial of new Harmony Fleet settings
+# The trial must also run if a bad fstab ends the boot in emergency mode.
+DefaultDependencies=no
+IgnoreOnIsolate=yes
+After=systemd-remount-fs.service
+# The boot goes on as soon as it is counted, unless the guard must change files and reboot.
+Before=sysinit.target shutdown.target
+Conflicts=shutdown.target
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+NotifyAccess=all
+ExecStart=/bin/sh $GUARD/guard.sh watch
+TimeoutStartSec=5min
+RemainAfterExit=yes
+Restart=on-failure
+RestartSec=10s
+RuntimeDirectory=$NAME
+Environment=TMPDIR=/run/$NAME
+OOMScoreAdjust=-500
+EOF
+  ln -sf "../$SERVICE" "$work/link"
+  mkdir -p -- "$root${SERVICE_LINK%/*}"
+  put_copy "$work/unit" "$root$UNITS/$SERVICE"
+  put_copy "$work/link" "$root$SERVICE_LINK"
+}
+
+disable_service() { delete_file "$root$SERVICE_LINK"; }
+
+let_boot_continue() {
+  [ "${is_boot_released:-no}" = yes ] || systemd-notify --ready || :
+  is_boot_released=yes
+}
+
+# The two paths keep mount from looking the file system up in fstab, which may be the cause.
+remount_writable() {
+  mount_point=$(stat -c %m -- "$root$GUARD")
+  mount -o remount,rw none "$mount_point"
+}
+
+# retry_until UPTIME PAUSE COMMAND...: repeats the command until it succeeds. Fails once that uptime has passed.
+retry_until() {
+  retry_end=$1 retry_pause=$2
+  shift 2
+  until "$@"; do
+    [ "$(uptime_seconds)" -lt "$retry_end" ] || return 1
+    sleep "$retry_pause"
+  done
+}
+
+# await SECONDS COMMAND...: waits for the command to succeed, and goes on regardless after that time.
+await() {
+  await_end=$(($(uptime_seconds) + $1))
+  shift
+  retry_until "$await_end" "$POLL_SECONDS" "$@" || warn "going on, although $1 is still false"
+}
+
+are_mounts_settled() { [ -z "$(property local-fs.target Job)" ]; }
+is_in_emergency_mode() { [ "$(property emergency.target ActiveState)" = active ]; }
+
+# F_GETLK takes no lock. Of its structure, only the first field has the same place on every architecture.
+is_dpkg_idle() {
+  # shellcheck disable=SC2016 # Perl's variables
+  perl -e 'use Fcntl; for my $path (@ARGV) {
+    open(my $file, "<", $path) or next;
+    my $lock = pack("s x62", F_WRLCK);
+    exit 3 if fcntl($file, F_GETLK, $lock) && unpack("s", $lock) != F_UNLCK;
+  }' "$DPKG_DATABASE/lock" "$DPKG_DATABASE/lock-frontend" || [ $? != 3 ]
+}
+
+# An updater that keeps trying to restore an agent has another exit code. It may be waiting for the good settings.
+is_updater_idle() {
+  [ "$(property fleet-updater.service ActiveState)" = active ] || return 0
+  timeout 60 "$root$UPDATER_LINK" idle >/dev/null 2>&1 || [ $? != "$EXIT_BUSY" ]
+}
+
+await_idle() {
+  await "$UPDATER_SECONDS" is_updater_idle
+  await "$DPKG_SECONDS" is_dpkg_idle
+}
+
+# Until the agent is ready, its status begins with its step in brackets; see contracts/devices/readiness.ts.
+agent_status() { property "$AGENT" StatusText | tr -c '\n -~' '?' | cut -c 1-160; }
+
+# An agent that waits to join the fleet is active, but not ready.
+is_agent_ready() {
+  [ "$(property "$AGENT" ActiveState)" = active ] || return 1
+  case $(agent_status) in '['*) return 1 ;; esac
+}
+
+# An agent that is not ready may still have reached NATS. It tries Podman once before that, and waits for Podman after it.
+has_reached_nats() {
+  case $(agent_status) in
+    '[podman] connecting to Podman' | '[podman] Podman is not enabled') return 1 ;;
+    '[podman]'* | '[buckets]'* | '[device-info]'* | '[updater]'* | '[version]'* | '[snapshot]'* | '[status]'*) ;;
+    *) is_agent_ready ;;
+  esac
+}
+
+# reaches_repository UPTIME: whether apt gets the signed index of the fleet's repository by then. It takes none of apt's
+# locks, and leaves apt's own lists alone.
+reaches_repository() {
+  echo "E: $APT_SOURCE names no repository" >"$work/apt-output"
+  grep -qsi '^URIs:' "$root$APT_SOURCE" || return 1
+  rm -rf -- "$work/lists"
+  mkdir -p -- "$work/lists/partial"
+  cat >"$work/apt.conf" <<EOF
+Dir::Etc::SourceList "$root$APT_SOURCE";
+Dir::Etc::SourceParts "/dev/null";
+Dir::State::Lists "$work/lists";
+Dir::Cache::pkgcache "";
+Dir::Cache::srcpkgcache "";
+Acquire::Languages "none";
+Acquire::Retries "0";
+Acquire::http::Timeout "20";
+Acquire::https::Timeout "20";
+#clear APT::Update::Pre-Invoke;
+#clear APT::Update::Post-Invoke;
+#clear APT::Update::Post-Invoke-Success;
+EOF
+  left=$(($1 - $(uptime_seconds)))
+  timeout "$((left > 0 ? left : 1))" apt-get update -q --error-on=any -c "$work/apt.conf" >"$work/apt-output" 2>&1 || return
+  # apt also succeeds if the source is disabled.
+  [ -n "$(find "$work/lists" -maxdepth 1 -name '*Packages*')" ]
+}
+
+# The first error names the URL, which may hold a password.
+apt_error() { sed -n 's,//[^/ ]*@,//,g; s/^E: //p' "$work/apt-output" | head -n 1 | tr -c '\n -~' '?' | cut -c 1-160; }
+
+is_on_hold() {
+  members=$(lines_in "$root$HOLD_FILE" | json_members) || return 1
+  hold_end=$(date -d "$(member until | tr -d '"')" +%s) || return 1
+  hold_left=$((hold_end - $(date +%s)))
+  [ "$hold_left" -gt 0 ] && [ "$hold_left" -le "$HOLD_MAX_SECONDS" ]
+}
