@@ -56,6 +56,8 @@ const COMPILE_FLAGS = [
   "--no-check",
   "--no-prompt",
   "--unstable-net",
+  // A compiled program would keep its bytecode in the shared temporary folder, and load it whoever owns the file.
+  "--no-code-cache",
 ];
 
 /**

@@ -22,7 +22,9 @@ Deno.test("baseRuntimes() classifies files by their headers", () =>
 
 Deno.test("compileFlags() disables prompts, and grants the script form's permissions", () => {
   const flags = compileFlags(PROGRAMS["fleet-agent"]);
-  for (const flag of ["--no-prompt", "--no-npm", "--no-config", ...PROGRAMS["fleet-agent"].permissions]) {
+  for (
+    const flag of ["--no-prompt", "--no-code-cache", "--no-npm", "--no-config", ...PROGRAMS["fleet-agent"].permissions]
+  ) {
     assert(flags.includes(flag), flag);
   }
   assert(flags.some((flag) => flag.startsWith("--v8-flags=--max-semi-space-size=")));

@@ -66,6 +66,11 @@ Deno.test({
       "an agent of either architecture is below the limit, identifies itself and is reproducible",
       () => checkArchitectures(join(folder.dir, "both"), agent),
     );
+    await t.step("they keep nothing in the shared temporary folder", async () => {
+      await using shared = await tempFolder();
+      await runProgram(join(release, agent.path), ["--version"], { env: { TMPDIR: shared.dir } });
+      assertEquals(Array.from(Deno.readDirSync(shared.dir)), []);
+    });
     await t.step(
       "a device goes from them to the script form and back",
       () => checkForms(join(release, "bin", Deno.build.arch)),
