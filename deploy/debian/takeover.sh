@@ -297,8 +297,10 @@ finish() {
   for unit in $on_trial; do systemctl restart --no-block "$unit"; done
 }
 
-# Shared with install.sh.
+# Shared with install.sh. Whoever can open the file can hold the lock.
+umask 077
 exec 9>/run/harmony-fleet-setup.lock
+umask 022
 case ${1:-} in
   try) try ;;
   finish) finish ;;

@@ -32,12 +32,12 @@ readlink usr/local/sbin/fleet-updater | sed 's/.*-v//'
 cat run/harmony-fleet/package-problem 2>/dev/null || :
 find etc usr/lib/harmony-fleet -type f | grep -E 'containers|[.]conf$' | sort`;
 
-/** Returns the selected version, any problem, and the files in service that start and stop containers. `fault` is a `case` branch over the arguments of systemctl. */
-function boot(fault = ""): string {
+/** Returns the selected version, any problem, and the files in service that start and stop containers. `fault` is a `case` branch over the arguments of systemctl. `afterwards` is a command whose output comes last. */
+function boot(fault = "", afterwards = ""): string {
   const cwd = Deno.makeTempDirSync();
   try {
     const env = { PATH: "/usr/bin:/bin", DEPLOY: `${REPOSITORY_ROOT}/deploy`, FAULT: fault };
-    return execFileSync("sh", ["-euc", BOOT], { cwd, env, encoding: "utf8" }).trim();
+    return execFileSync("sh", ["-euc", `${BOOT}\n${afterwards}`], { cwd, env, encoding: "utf8" }).trim();
   } finally {
     Deno.removeSync(cwd, { recursive: true });
   }
@@ -62,4 +62,8 @@ Deno.test(`an updater that the unchanged agent cannot use does not take over${sk
 
 Deno.test(`a unit that systemd could not queue at the next boot does not take over${skipped}`, { ignore }, () => {
   assertMatch(boot("start*updater*) exit 5 ;;"), /^1\.0\.0\n.*fleet-updater.service did not start/);
+});
+
+Deno.test(`only root can open the takeover's lock, while its other files stay readable${skipped}`, { ignore }, () => {
+  assertMatch(boot("", "stat -c %a run/harmony-fleet-setup.lock etc/systemd/user"), /\n600\n755$/);
 });
