@@ -41,6 +41,7 @@ import {
 } from "../../lib/bus/admin/stream_archive.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFileWith } from "../../lib/durable/replace_file.ts";
+import { requireOwnPath } from "./backup_folder.ts";
 import type { Folder } from "./folder.ts";
 import { rehearse } from "./rehearsal.ts";
 
@@ -76,7 +77,7 @@ export async function requireWholeData(core: BusCore, what: string): Promise<voi
 
 interface BackupSteps {
   readonly onBucket: OnBucket;
-  /** Called before each write to an archive. It throws to end the backup if there is no room for `bytes` more bytes. */
+  /** Called before each write. It throws to end the backup, as when there is no room for `bytes` more bytes. */
   readonly beforeWrite: (bytes: number) => Promise<void>;
   readonly saveKeys: () => Promise<void>;
 }
@@ -103,6 +104,7 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
       await onBucket(name, found === null ? "does not exist" : "settings only: devices send new heartbeats");
       continue;
     }
+    await beforeWrite(0);
     const hash = createHash("sha256");
     const facts = await replaceFileWith(
       osFileSystem,
@@ -122,6 +124,7 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
     await onBucket(name, entryCountText(state.messages));
   }
   if (buckets.length === 0) throw busError("E_BUS_NO_BUCKET", "Cannot back up: the server has no buckets");
+  await beforeWrite(0);
   await saveKeys();
   folder.write(MANIFEST_FILE, `${JSON.stringify({ schema: 1, createdAt, buckets }, null, 2)}\n`);
   await folder.save(0o600);
@@ -153,7 +156,7 @@ export function isDataLostBetween(earlier: Folder, later: Folder): boolean {
  */
 function archivedStates(folder: Folder): Map<BucketName, StreamFacts["state"]> {
   try {
-    const archived = folder.readJson(MANIFEST_FILE, manifest)?.buckets.filter(({ sha256 }) => sha256 !== undefined);
+    const archived = readManifest(folder)?.buckets.filter(({ sha256 }) => sha256 !== undefined);
     return new Map(archived?.map(({ name, state }) => [name, state]));
   } catch (error) {
     if (!isFleetError(error)) throw error;
@@ -299,6 +302,7 @@ async function lockedOutIn(core: BusCore, warn: (text: string) => Promise<void>)
 }
 
 async function* chunksOf(folder: Folder, bucket: BucketName): AsyncIterable<Uint8Array> {
+  requireOwnPath(folder, archiveName(bucket));
   try {
     yield* createReadStream(join(folder.path, archiveName(bucket)), { highWaterMark: BACKUP_CHUNK_BYTES });
   } catch (error) {
@@ -313,9 +317,14 @@ export function whyNotABackup(folder: Folder): string {
   return `it is a folder of backups; pick one of them, such as ${join(folder.path, backup)}`;
 }
 
+function readManifest(folder: Folder): Decoded<typeof manifest> | null {
+  requireOwnPath(folder, MANIFEST_FILE);
+  return folder.readJson(MANIFEST_FILE, manifest);
+}
+
 /** Reads a backup's manifest, and checks every archive against its checksum. */
 export async function verifiedManifest(folder: Folder): Promise<Decoded<typeof manifest>> {
-  const backup = folder.readJson(MANIFEST_FILE, manifest);
+  const backup = readManifest(folder);
   if (backup === null) throw folder.unusableError("", whyNotABackup(folder));
   const names = new Set<BucketName>();
   for (const { name, sha256 } of backup.buckets) {

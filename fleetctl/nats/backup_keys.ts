@@ -10,6 +10,7 @@ import { isFleetError } from "../../contracts/core/errors.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { MANIFEST_FILE } from "./backup.ts";
+import { isForeignPath } from "./backup_folder.ts";
 import { AUTHORITY, ownFolder, readPlan } from "./control_files.ts";
 import { type Folder, makeFolder } from "./folder.ts";
 import { LOCK_FILE, lockFolder } from "./folder_change.ts";
@@ -106,7 +107,8 @@ export function overheadBytes(keys: Keys | undefined): number {
 
 /** Returns the CA's key in a backup, or null if the backup has no keys. */
 export function savedAuthorityKey(backup: Folder): string | null {
-  return backup.read(join(KEYS_FOLDER, AUTHORITY.key));
+  const name = join(KEYS_FOLDER, AUTHORITY.key);
+  return isForeignPath(backup, name) ? null : backup.read(name);
 }
 
 /**
@@ -114,6 +116,10 @@ export function savedAuthorityKey(backup: Folder): string | null {
  * those to tell how old the logins are.
  */
 export async function saveKeys({ files }: Keys, backup: Folder): Promise<void> {
+  // This fails if the name exists, so no other user can have put a link there.
+  await Deno.mkdir(join(backup.path, KEYS_FOLDER), { mode: 0o700 }).catch((error) =>
+    Promise.reject(backup.unusableError(KEYS_FOLDER, error))
+  );
   for (const { bytes, modifiedAt, name } of files) {
     const path = join(backup.path, KEYS_FOLDER, name);
     try {
@@ -130,12 +136,14 @@ export async function saveKeys({ files }: Keys, backup: Folder): Promise<void> {
   backup.write(SUMS_FILE, sums.join(""));
 }
 
-/** Returns the first file of a backup's keys that is missing, unreadable or changed, or undefined if there is none. */
+/** Returns the first file of a backup's keys that is missing, unreadable, changed or a link, or undefined if there is none. */
 export async function findDamagedKeyFile(backup: Folder): Promise<string | undefined> {
+  if (isForeignPath(backup, SUMS_FILE)) return SUMS_FILE;
   const sums = backup.read(SUMS_FILE);
   if (!sums) return existsSync(join(backup.path, KEYS_FOLDER)) ? SUMS_FILE : undefined;
   for (const [, sum, name = ""] of sums.matchAll(/^(\w+) {2}(.+)$/gm)) {
-    const file = join(KEYS_FOLDER, name);
+    const file = `${KEYS_FOLDER}/${name}`;
+    if (isForeignPath(backup, file)) return file;
     const found = await Deno.readFile(join(backup.path, file)).then(checksum, () => undefined);
     if (found !== sum) return file;
   }

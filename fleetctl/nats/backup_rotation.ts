@@ -4,16 +4,16 @@
  * @module
  */
 import { existsSync, statfsSync, statSync } from "node:fs";
-import { basename, join } from "node:path";
+import { join } from "node:path";
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { streamName } from "../../contracts/subjects.ts";
 import { readStreamFacts } from "../../lib/bus/admin/stream_archive.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { isDataLostBetween, MANIFEST_FILE } from "./backup.ts";
+import { isForeignPath, lockBackups, requireOwnPath } from "./backup_folder.ts";
 import { savedAuthorityKey } from "./backup_keys.ts";
 import { Folder } from "./folder.ts";
-import { lockFolder } from "./folder_change.ts";
 import { serverName } from "./plan.ts";
 
 /**
@@ -35,7 +35,7 @@ export interface Rotation {
   readonly overheadBytes: number;
   /** Returns the space on the folder's disk that backups must leave for NATS, in bytes. */
   readonly readReservedBytes: () => Promise<number>;
-  /** Takes the backup, and calls `beforeWrite` before each write to an archive. */
+  /** Takes the backup, and calls `beforeWrite` before each write. */
   readonly takeBackup: (folder: Folder, beforeWrite: (bytes: number) => Promise<void>) => Promise<unknown>;
 }
 
@@ -71,8 +71,9 @@ export async function rotateBackups(
   { authorityKey, keep, overheadBytes, readReservedBytes, takeBackup }: Rotation,
   signal: AbortSignal,
 ): Promise<Folder> {
-  const lock = await lockFolder(parent, signal);
-  const listDatedFolders = () => parent.list("").filter((name) => DATED_NAME.test(name));
+  const lock = await lockBackups(parent, signal);
+  const listDatedFolders = () =>
+    parent.list("").filter((name) => DATED_NAME.test(name) && !isForeignPath(parent, name));
   const removeUnfinished = () =>
     remove(parent, listDatedFolders().filter((name) => !existsSync(join(parent.path, name, MANIFEST_FILE))));
   try {
@@ -92,16 +93,22 @@ export async function rotateBackups(
     };
     // On a full disk, even creating the subfolder would fail.
     await makeRoom(0);
-    const folder = new Folder(join(parent.path, new Date().toISOString().replaceAll(":", "")));
-    await takeBackup(folder, makeRoom).finally(removeUnfinished);
+    const name = new Date().toISOString().replaceAll(":", "");
+    const folder = new Folder(join(parent.path, name));
+    // This fails if the name exists, so no other user can have prepared the subfolder.
+    await Deno.mkdir(folder.path, { mode: 0o700 }).catch((error) => Promise.reject(parent.unusableError(name, error)));
+    await takeBackup(folder, async (bytes) => {
+      await makeRoom(bytes);
+      requireOwnPath(parent, name);
+    }).finally(removeUnfinished);
     const [previous] = superseded;
     if (previous !== undefined && isDataLostBetween(new Folder(join(parent.path, previous)), folder)) {
-      await remove(parent, [basename(folder.path)]);
+      await remove(parent, [name]);
       const problem = `the server has lost its data since the backup ${previous}`;
       const advice = "restore that backup, or move the earlier backups away to go on with the current data";
       throw new FleetError(`Cannot back up to ${parent.path}: ${problem}; ${advice}`, { code: "E_STATE" });
     }
-    await remove(parent, expiredBackups(basename(folder.path), superseded, keep));
+    await remove(parent, expiredBackups(name, superseded, keep));
     return folder;
   } finally {
     lock.release();

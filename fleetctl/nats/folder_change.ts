@@ -67,11 +67,20 @@ export async function commitChange<T>(path: string, change: Change<T>, { termina
   }
 }
 
-/** Creates the folder if it is missing, and waits until no other command works in it. */
-export async function lockFolder(folder: Folder, signal: AbortSignal): Promise<ProcessLock> {
+/**
+ * Creates the folder if it is missing, and waits until no other command works in it.
+ *
+ * @param beforeTry Runs before each try to take the lock
+ */
+export async function lockFolder(
+  folder: Folder,
+  signal: AbortSignal,
+  beforeTry?: () => Promise<void>,
+): Promise<ProcessLock> {
   const rejectAsUnusable = (error: unknown) => Promise.reject(folder.unusableError("", error));
   await makeFolder(folder.path).catch(rejectAsUnusable);
   while (true) {
+    await beforeTry?.().catch(rejectAsUnusable);
     const lock = await acquireLock(join(folder.path, LOCK_FILE)).catch(rejectAsUnusable);
     if (lock !== null) return lock;
     await systemClock.sleep(LOCK_POLL_MS, signal);

@@ -24,7 +24,7 @@ export interface ProcessLock {
 function isAt(file: Deno.FsFile, path: string): boolean {
   const opened = file.statSync();
   try {
-    const named = Deno.statSync(path);
+    const named = Deno.lstatSync(path);
     return named.ino === opened.ino && named.dev === opened.dev;
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return false;
@@ -33,16 +33,34 @@ function isAt(file: Deno.FsFile, path: string): boolean {
 }
 
 /**
- * Opens or creates the lock file. It falls back to read-only on a read-only disk: flock(2) does not need write access.
+ * Opens or creates the lock file, and refuses a link, through which another user could make root create or open any
+ * file. Deno has no `O_NOFOLLOW`, but an exclusive creation follows no link, and {@link isAt} notices one that appears
+ * later.
+ *
+ * @returns null if the file has been removed meanwhile
  */
-async function openLockFile(path: string): Promise<Deno.FsFile> {
+async function openLockFile(path: string): Promise<Deno.FsFile | null> {
   try {
-    return await Deno.open(path, { read: true, write: true, create: true, mode: 0o600 });
+    return await Deno.open(path, { read: true, write: true, createNew: true, mode: 0o600 });
+  } catch (error) {
+    if (errnoOf(error) !== "EEXIST") throw error;
+  }
+  try {
+    if ((await Deno.lstat(path)).isSymlink) throw errnoError("ELOOP", `lock ${path}, which is a symbolic link`);
+    return await openExisting(path);
+  } catch (error) {
+    if (error instanceof Deno.errors.NotFound) return null;
+    throw error;
+  }
+}
+
+/** Falls back to read-only on a read-only disk: flock(2) does not need write access. */
+async function openExisting(path: string): Promise<Deno.FsFile> {
+  try {
+    return await Deno.open(path, { read: true, write: true });
   } catch (error) {
     if (errnoOf(error) !== "EROFS") throw error;
-    return await Deno.open(path, { read: true }).catch(() => {
-      throw error;
-    });
+    return await Deno.open(path, { read: true });
   }
 }
 
@@ -50,7 +68,7 @@ async function openLockFile(path: string): Promise<Deno.FsFile> {
  * Deno only: takes a lock without waiting.
  *
  * @param path The lock file, created with mode 0600 when missing; its directory must exist. On a read-only disk it must
- * exist, too
+ * exist, too. The file itself must not be a symbolic link
  * @returns the lock, or null when another holder has it
  * @throws {FleetError} `E_FS_*` when the file cannot be opened or locked; `E_NEEDS_DENO`
  */
@@ -59,6 +77,7 @@ export async function acquireLock(path: string): Promise<ProcessLock | null> {
   try {
     for (let tries = 0; tries < LOCK_TRIES_MAX; tries++) {
       const file = await openLockFile(path);
+      if (file === null) continue;
       let isLocked = false;
       try {
         if (!await file.tryLock(true)) return null;

@@ -74,3 +74,18 @@ Deno.test("a lock in a missing directory is a typed error", async () => {
   const error = await assertRejects(() => acquireLock("/nowhere/at/all/lock"));
   assert(isFleetError(error, "E_FS_ENOENT"));
 });
+
+Deno.test("a lock file that is a link is refused, and its target is neither created nor locked", () =>
+  inTempDir(async (directory) => {
+    const [path, target] = [`${directory}/lock`, `${directory}/target`];
+    await Deno.symlink(target, path);
+    assert(isFleetError(await assertRejects(() => acquireLock(path)), "E_FS_ELOOP"));
+    await assertRejects(() => Deno.stat(target), Deno.errors.NotFound);
+    await Deno.writeTextFile(target, "");
+    assert(isFleetError(await assertRejects(() => acquireLock(path)), "E_FS_ELOOP"));
+
+    await Deno.symlink(directory, `${directory}/folder`);
+    const throughFolder = await acquireLock(`${directory}/folder/target`);
+    assert(throughFolder !== null, "the directory may be a link");
+    throughFolder.release();
+  }));
