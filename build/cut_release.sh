@@ -22,6 +22,12 @@ for arch in x86_64 aarch64; do
   [[ -x dist/release/bin/$arch/fleet-agent ]] || refuse "the programs for $arch were not compiled"
 done
 ! grep -qF '"not-run"' dist/release/release.json || refuse "some programs were not run; install their emulator"
+ROOT=$PWD
+# shellcheck source=build/tools/nats_server.sh
+source build/tools/nats_server.sh
+shipped=$(nats_version_of "dist/release/runtime/$(uname -m)/nats-server")
+[[ $shipped == "$NATS_PINNED_VERSION" ]] ||
+  refuse "its nats-server is ${shipped:-missing}, and not the pinned $NATS_PINNED_VERSION; install a current Go, and unset HARMONY_NATS_SERVER"
 ./dev image
 
 rm -rf dist/assets

@@ -16,9 +16,9 @@ interface Omission {
 /** The default run has every test that is not listed here, so a new test is in it until somebody decides otherwise. */
 export const OMISSIONS: readonly Omission[] = [
   {
-    what: "the store in Kubernetes",
+    what: "the store in Kubernetes, and the bus and the store on NATS 2.10",
     suite: "conformance",
-    paths: ["tests/conformance/resource_store_kubernetes_test.ts"],
+    paths: ["tests/conformance/resource_store_kubernetes_test.ts", "tests/conformance/oldest_nats_test.ts"],
   },
   {
     what: "random stories of whole fleets",

@@ -39,6 +39,7 @@ async function releaseTools(request: BuildRequest, signal: AbortSignal): Promise
     },
     emulators,
     write,
+    warn: complain,
     signal,
   };
 }

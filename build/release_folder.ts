@@ -8,11 +8,12 @@ import { cpSync, existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { type Architecture, ARCHITECTURES } from "../contracts/core/formats.ts";
 import { ARTIFACT_MAX_BYTES } from "../contracts/core/limits.ts";
+import { PINNED_SERVER_VERSION, unpatchedWarning } from "../fleetctl/nats/server_versions.ts";
 import { digestFile } from "../lib/durable/sha256_stream.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { BLOCK_INDEX_SUFFIX, encodeBlockIndex } from "../lib/fetch/block_index.ts";
 import npmPackage from "../package.json" with { type: "json" };
-import { findNatsServer } from "../testing/servers/nats/find_nats_server.ts";
+import { findShippedServer, natsServerVersion } from "../testing/servers/nats/find_nats_server.ts";
 import type { BuildRequest } from "./build_request.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { compileProgram, type Compiler, NoBaseRuntimeError } from "./compiled_form.ts";
@@ -57,6 +58,7 @@ export interface ReleaseTools {
   /** For the architectures that are not this machine's. */
   readonly emulators: ReadonlyMap<Architecture, Emulator>;
   readonly write: WriteLine;
+  readonly warn: WriteLine;
   readonly signal: AbortSignal;
 }
 
@@ -217,14 +219,27 @@ async function copyRuntimes({ runtimePaths }: BuildRequest, { write }: ReleaseTo
   for (const [arch, source] of sources) await copyProgram(source, folder, join("runtime", arch, "deno"), write);
 }
 
-async function copyNatsServer({ write }: ReleaseTools, folder: string): Promise<void> {
-  const source = await findNatsServer();
+async function copyNatsServer({ warn, write }: ReleaseTools, folder: string): Promise<void> {
+  const source = await findShippedServer();
   // A version manager's shim or another wrapper script would not work on a server.
   const arch = await elfArchitecture(source).catch(() => null);
   if (arch === null) return write(`nats-server is left out: ${source} is not a binary; set HARMONY_NATS_SERVER to one`);
   const path = join("runtime", arch, "nats-server");
   await copyProgram(source, folder, path, write);
   await Deno.writeTextFile(join(folder, `${path}.LICENSE`), await natsServerLicense());
+  // A server for another architecture does not run here, and only the user can have chosen it.
+  if (arch !== Deno.build.arch) return;
+  const warning = shippedServerWarning(await natsServerVersion(source));
+  if (warning !== undefined) warn(warning);
+}
+
+/** Says how to get the pinned nats-server, if the release has another version. */
+export function shippedServerWarning(version: string): string | undefined {
+  if (version === PINNED_SERVER_VERSION) return undefined;
+  const isUnpatched = version === "" || unpatchedWarning(version, false) !== undefined;
+  return `warning: the release has ${isUnpatched ? "the unpatched " : ""}nats-server ${version}, ` +
+    `and not the pinned ${PINNED_SERVER_VERSION}; install a current Go and build again, ` +
+    "or set HARMONY_NATS_SERVER to a server of that version";
 }
 
 async function copyProgram(source: string, folder: string, path: string, write: WriteLine): Promise<void> {

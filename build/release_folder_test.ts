@@ -1,6 +1,7 @@
-import { assertEquals, assertThrows } from "@std/assert";
+import { assertEquals, assertMatch, assertThrows } from "@std/assert";
 import { ARTIFACT_MAX_BYTES } from "../contracts/core/limits.ts";
-import { headroom } from "./release_folder.ts";
+import { OLDEST_PATCHED_VERSION, PINNED_SERVER_VERSION } from "../fleetctl/nats/server_versions.ts";
+import { headroom, shippedServerWarning } from "./release_folder.ts";
 
 Deno.test("the agent may reach the updater's size limit, but not exceed it", () => {
   assertEquals(headroom("fleet-agent", 102_257_848), "2.4 MiB below the limit of 100 MiB");
@@ -16,4 +17,10 @@ Deno.test("the other programs may have any size", () => {
   for (const program of ["fleet-updater", "fleet-operator", "fleetctl"] as const) {
     assertEquals(headroom(program, 2 * ARTIFACT_MAX_BYTES), undefined);
   }
+});
+
+Deno.test("a build that lacks the pinned nats-server warns, and names the cure", () => {
+  assertEquals(shippedServerWarning(PINNED_SERVER_VERSION), undefined);
+  assertMatch(shippedServerWarning("2.10.27") ?? "", /has the unpatched nats-server 2\.10\.27, .*install a current Go/);
+  assertMatch(shippedServerWarning(OLDEST_PATCHED_VERSION) ?? "", /has nats-server .*HARMONY_NATS_SERVER/);
 });

@@ -63,6 +63,7 @@ export const LONG_TESTS: readonly string[] = [
   "tests/compatibility/operator_test.ts",
   "tests/compatibility/devices_test.ts",
   "tests/conformance/resource_store_kubernetes_test.ts",
+  "tests/conformance/oldest_nats_test.ts",
   "tests/conformance/bus_nats_test.ts",
   "tests/integration/nats/cut_points_test.ts",
   "tests/integration/cluster/cut_off_test.ts",

@@ -22,6 +22,11 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      # Go builds the nats-server that the release ships.
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
       - name: Install what runs the aarch64 programs
         run: sudo apt-get update && sudo apt-get install --yes qemu-user-static libc6-arm64-cross libgcc-s1-arm64-cross
       # DENORT_BIN is not set, so deno downloads the base runtimes of its own version.

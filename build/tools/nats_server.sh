@@ -1,11 +1,23 @@
-# Finds or installs a nats-server that is new enough; read by ../../dev.
+# Finds or installs the NATS servers in .tools/bin; read by ../../dev and ../cut_release.sh.
+#
+#   nats-server          the quickest to get, for the demo and most tests
+#   nats-server-cluster  a newer one from the distribution, if the first is too old for a cluster
+#   nats-server-pinned   the one that a release ships, built with Go
+#   nats-server-oldest   2.10 for the conformance suites, if the first is newer
 # shellcheck shell=bash
 
 # The oldest that admits a device with a token.
 NATS_MIN_VERSION=2.10.4
 # See docs/guides/nats.md.
 readonly NATS_CLUSTER_MIN_VERSION=2.11.0
-readonly NATS_GO_MODULE=github.com/nats-io/nats-server/v2@v2.15.2
+readonly NATS_OLDEST_TESTED_VERSION=2.10.29
+readonly NATS_GO_MODULE=github.com/nats-io/nats-server/v2
+
+nats_constant() { sed -n "s/^export const $1 = \"\(.*\)\";\$/\1/p" "$ROOT/fleetctl/nats/server_versions.ts"; }
+NATS_PINNED_VERSION=$(nats_constant PINNED_SERVER_VERSION)
+NATS_PATCHED_VERSION=$(nats_constant OLDEST_PATCHED_VERSION)
+readonly NATS_PINNED_VERSION NATS_PATCHED_VERSION
+readonly PINNED_SERVER_TRIED=$ROOT/.tools/pinned-server-$NATS_PINNED_VERSION
 
 nats_version_of() { "$1" --version 2>/dev/null | sed -n 's/^nats-server: v\{0,1\}\([0-9][0-9.]*\).*/\1/p' || true; }
 
@@ -114,14 +126,24 @@ machine_mirror() {
     sed -nE "s/^'(.*[^/])\/*\/dists\/($1|oldstable|stable|testing|unstable|sid)\/InRelease'.*/\1/p" | head -n 1
 }
 
+# Builds VERSION, by default the pinned one. Go verifies the sources against its checksum database. The program is
+# static, so it runs on a server whatever C library the build machine has.
 nats_from_go() {
   has go || return 1
-  say "building $NATS_GO_MODULE with go (about a minute)"
-  local settings=${GOENV:-${XDG_CONFIG_HOME:-$HOME/.config}/go/env}
+  local module=$NATS_GO_MODULE@v${1:-$NATS_PINNED_VERSION}
+  say "building $module with go (about a minute)"
+  local settings=${GOENV:-${XDG_CONFIG_HOME:-${HOME:-}/.config}/go/env}
   # go keeps counters in the user's configuration folder: send them to the temporary one, but read the settings there.
   GOENV=$settings XDG_CONFIG_HOME=$TEMP/config GOBIN=$TEMP/gobin GOPATH=$TEMP/gopath GOMODCACHE=$TEMP/gopath/mod \
-    GOCACHE=$TEMP/gocache GOFLAGS=-modcacherw go install "$NATS_GO_MODULE" >&2 || return 1
+    GOCACHE=$TEMP/gocache GOFLAGS=-modcacherw CGO_ENABLED=0 go install -trimpath -ldflags='-s -w' "$module" >&2 || return 1
   cp -- "$TEMP/gobin/nats-server" "$TEMP/nats-server"
+}
+
+# The same with conda-forge's Go, for a machine whose own Go is missing or too old.
+nats_from_conda_go() {
+  has micromamba || return 1
+  say 'installing go from conda-forge'
+  conda_create "$TEMP/go" go-nocgo && PATH=$TEMP/go/bin:$PATH nats_from_go "$1"
 }
 
 # Installs a server of NATS_MIN_VERSION or newer as .tools/bin/NAME.
@@ -152,10 +174,10 @@ install_nats_server() {
     die "cannot install nats-server: install version ${NATS_MIN_VERSION%.0} or newer, or set HARMONY_NATS_SERVER to its path"
 }
 
-# The other tests keep the older server, since single servers may run it. One try: `./dev clean` forgets it.
+# Most tests keep the older server, since single servers may run it. One try: `./dev clean` forgets it.
 cluster_server_ready() {
   local NATS_MIN_VERSION=$NATS_CLUSTER_MIN_VERSION
-  [[ -e $TOOLS/cluster-server || ${DEV_NO_NETWORK:-} == 1 ]] || nats_ok "${HARMONY_NATS_SERVER:-$BIN/nats-server}"
+  [[ -e $TOOLS/cluster-server || ${DEV_NO_NETWORK:-} == 1 ]] || nats_ok "$(shipped_server)"
 }
 
 install_cluster_server() {
@@ -163,4 +185,46 @@ install_cluster_server() {
   fetch_nats_server nats-server-cluster ||
     say "no nats-server ${NATS_MIN_VERSION%.0} or newer here: the tests of clusters will say so"
   : >"$TOOLS/cluster-server"
+}
+
+# Prints the server that a release ships: the user's choice, or else the pinned version, or else the newest one here.
+shipped_server() {
+  local program version newest=$BIN/nats-server newest_version=0
+  local chosen=${HARMONY_SHIPPED_NATS_SERVER:-${HARMONY_NATS_SERVER:-}}
+  [[ -z $chosen ]] || { echo "$chosen" && return; }
+  for program in "$BIN"/nats-server{-pinned,,-cluster}; do
+    version=$(nats_version_of "$program")
+    [[ $version != "$NATS_PINNED_VERSION" ]] || { echo "$program" && return; }
+    ! version_at_least "$version" "$newest_version" || newest=$program newest_version=$version
+  done
+  echo "$newest"
+}
+
+has_pinned_server() { [[ -n ${HARMONY_NATS_SERVER:-} || $(nats_version_of "$(shipped_server)") == "$NATS_PINNED_VERSION" ]]; }
+pinned_server_ready() { [[ ${DEV_NO_NETWORK:-} == 1 ]] || has_pinned_server; }
+
+# Never fails: without the pinned server, a build ships the next best one, and warns.
+install_pinned_server() {
+  local found NATS_MIN_VERSION=$NATS_PATCHED_VERSION
+  found=$(command -v nats-server || true)
+  if [[ $(nats_version_of "$found") == "$NATS_PINNED_VERSION" ]]; then
+    publish_link "$(readlink -f -- "$found")" nats-server-pinned
+    return
+  fi
+  nats_from_go && publish "$TEMP/nats-server" nats-server-pinned && return
+  # The other ways download much, so they have one try.
+  [[ ! -e $PINNED_SERVER_TRIED ]] || return 0
+  if nats_from_conda_go "$NATS_PINNED_VERSION"; then publish "$TEMP/nats-server" nats-server-pinned; fi
+  nats_ok "$(shipped_server)" || fetch_nats_server nats-server-cluster || true
+  : >"$PINNED_SERVER_TRIED"
+}
+
+has_oldest_server() {
+  [[ $(nats_version_of "${HARMONY_NATS_SERVER:-$BIN/nats-server}") == 2.10.* || -x $BIN/nats-server-oldest ]]
+}
+
+install_oldest_server() {
+  need_network "nats-server $NATS_OLDEST_TESTED_VERSION"
+  nats_from_go "$NATS_OLDEST_TESTED_VERSION" || nats_from_conda_go "$NATS_OLDEST_TESTED_VERSION" || return 0
+  publish "$TEMP/nats-server" nats-server-oldest
 }

@@ -63,6 +63,8 @@ export interface FleetOptions {
   readonly accounts?: typeof fleetAccountsConfig;
   /** A running server and an administrator's connection, which the fleet takes over. Devices need a `login` for it. */
   readonly broker?: { readonly server: NatsServer; readonly bus: TestBus };
+  /** Starts another version of the server. Default {@link startNatsServer} */
+  readonly startServer?: typeof startNatsServer;
   /** Under which devices that are set up elsewhere reach this machine's `127.0.0.1`. Default the same */
   readonly address?: string;
   /** Default a temporary one, which {@link Fleet.close} removes. Short: Unix socket paths are. */
@@ -119,7 +121,7 @@ export class Fleet implements AsyncDisposable {
   static async start(options: FleetOptions): Promise<Fleet> {
     const directory = options.directory ?? await numberedTempDir("test-fleet");
     const keep = options.directory !== undefined;
-    const { address } = options;
+    const { address, startServer = startNatsServer } = options;
     await using undo = new AsyncDisposableStack();
     undo.defer(() => keep ? Promise.resolve() : Deno.remove(directory, { recursive: true }));
     const operatorPassword = crypto.randomUUID();
@@ -130,7 +132,7 @@ export class Fleet implements AsyncDisposable {
       devices: Array.from(passwords, ([deviceId, password]) => ({ deviceId, password })),
     });
     const server = options.broker?.server ??
-      await startNatsServer({ directory: `${directory}/nats`, config: accountsConfig });
+      await startServer({ directory: `${directory}/nats`, config: accountsConfig });
     undo.defer(() => server.stop());
     options.signal?.throwIfAborted();
     const bus = options.broker?.bus ?? await openTestBus(server, {

@@ -17,6 +17,7 @@ import { askUpdater } from "../../testing/fleet/ask_updater.ts";
 import { type AgentBuild, defectPrelude } from "../../testing/builds/agent_builds.ts";
 import { buildRelease, importFrom } from "../../testing/builds/earlier_release.ts";
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";
+import { startShippedServer } from "../../testing/servers/nats/nats_server.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { BEHAVIOUR_FILE, type LabBehaviour, labPrelude } from "./lab_agent.ts";
 import { type Device, type DeviceKind, type DeviceRun, withoutMemoryWarning } from "./device.ts";
@@ -148,6 +149,7 @@ export class LabFleet implements AsyncDisposable {
         foreignDeviceIds: [DEVICE_ID],
         directory,
         address: kind.hostAddress,
+        startServer: startShippedServer,
       }),
     );
     const share = `${directory}/share`;

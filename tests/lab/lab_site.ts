@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { findNatsServer } from "../../testing/servers/nats/find_nats_server.ts";
 import { LabDevice } from "./lab_device.ts";
 import { DOWNLOADS, startDownloads } from "./lab_downloads.ts";
 import type { LabFleet } from "./lab_fleet.ts";
@@ -29,8 +28,7 @@ export async function installSite(lab: LabFleet, stack: AsyncDisposableStack): P
   await Deno.writeTextFile(`${directory}/downloads.pem`, downloads.caCert);
   await Deno.writeTextFile(`${directory}/hosts`, `${SERVER} ${SERVER_NAME}\n${DOWNLOADS.address} ${DOWNLOADS.name}\n`);
   const dns = { "/etc/hosts": `${directory}/hosts` };
-  const natsServer = await Deno.realPath(await findNatsServer());
-  const binds = { ...dns, "/root/release": `${directory}/release`, "/usr/local/bin/nats-server": natsServer };
+  const binds = { ...dns, "/root/release": `${directory}/release` };
   const firewall = [downloads.route];
 
   const server = stack.use(await LabDevice.create({ system, binds, firewall }));

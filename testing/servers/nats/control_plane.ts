@@ -8,15 +8,15 @@ import { ensurePassword, writeControlFiles } from "../../../fleetctl/nats/contro
 import { Folder } from "../../../fleetctl/nats/folder.ts";
 import { type Plan, PLAN_DEFAULTS } from "../../../fleetctl/nats/plan.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
-import { startNatsServer, websocketPortOf } from "./nats_server.ts";
+import { startShippedServer, websocketPortOf } from "./nats_server.ts";
 import { openTestBus, type TestBus } from "./test_bus.ts";
 
 /** With `joinTokens` or an issuer, the server asks a callout; start it with `callout/callout.json`. */
 export interface ControlPlaneOptions extends Partial<Plan> {
   /** Devices that log in by password. */
   readonly deviceIds?: readonly string[];
-  /** Starts another version of the server. */
-  readonly start?: typeof startNatsServer;
+  /** Starts another version of the server than the one that a release ships. */
+  readonly start?: typeof startShippedServer;
   /** Where the temporary folder goes. */
   readonly parent?: string;
 }
@@ -24,7 +24,7 @@ export interface ControlPlaneOptions extends Partial<Plan> {
 export type ControlPlane = Awaited<ReturnType<typeof startControlPlane>>;
 
 export async function startControlPlane(
-  { deviceIds = [], parent, start = startNatsServer, ...choices }: ControlPlaneOptions = {},
+  { deviceIds = [], parent, start = startShippedServer, ...choices }: ControlPlaneOptions = {},
 ) {
   await using stack = new AsyncDisposableStack();
   const dir = await Deno.makeTempDir({ prefix: "control-plane-", ...(parent && { dir: parent }) });

@@ -36,12 +36,34 @@ export async function findNatsServer(): Promise<string> {
   );
 }
 
+/** Finds the server that a release ships. `./dev` chooses it; without `./dev`, it is that of {@link findNatsServer}. */
+export async function findShippedServer(): Promise<string> {
+  return Deno.env.get("HARMONY_SHIPPED_NATS_SERVER") || await findNatsServer();
+}
+
 /** A server that is new enough for a cluster (`docs/guides/nats.md`), or null. */
 export async function findClusterServer(): Promise<string | null> {
-  for (const candidate of [await findNatsServer(), `${TOOLS_BINARY}-cluster`]) {
-    if (!await isFile(candidate)) continue;
-    const { stdout } = await new Deno.Command(candidate, { args: ["--version"] }).output();
-    if (!/ v2\.10\./.test(new TextDecoder().decode(stdout))) return candidate;
+  return await firstWith([await findShippedServer(), `${TOOLS_BINARY}-cluster`], (version) => !isOldestLine(version));
+}
+
+/** A server of 2.10, the oldest line that the programs accept, or null. */
+export async function findOldestServer(): Promise<string | null> {
+  return await firstWith([await findNatsServer(), `${TOOLS_BINARY}-oldest`], isOldestLine);
+}
+
+/** Runs a server's program to ask for its version, such as `2.10.27`. Empty if the program names none. */
+export async function natsServerVersion(program: string): Promise<string> {
+  const { stdout } = await new Deno.Command(program, { args: ["--version"] }).output();
+  return /^nats-server: v?(\S+)/.exec(new TextDecoder().decode(stdout))?.[1] ?? "";
+}
+
+function isOldestLine(version: string): boolean {
+  return version.startsWith("2.10.");
+}
+
+async function firstWith(candidates: readonly string[], fits: (version: string) => boolean): Promise<string | null> {
+  for (const candidate of candidates) {
+    if (await isFile(candidate) && fits(await natsServerVersion(candidate))) return candidate;
   }
   return null;
 }

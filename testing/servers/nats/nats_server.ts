@@ -4,7 +4,7 @@
  * @module
  */
 import { basename } from "node:path";
-import { findNatsServer } from "./find_nats_server.ts";
+import { findNatsServer, findShippedServer } from "./find_nats_server.ts";
 import { waitUntil } from "../../wait_until.ts";
 
 /** How a server is started. */
@@ -66,6 +66,11 @@ export async function startNatsServer(options: NatsServerOptions = {}): Promise<
   const server = new ServerProcess(binary, directory, options);
   await server.start();
   return server;
+}
+
+/** Starts the server that a release ships. Tests of logins, permissions and backups run on it. */
+export async function startShippedServer(options: NatsServerOptions = {}): Promise<NatsServer> {
+  return await startNatsServer({ program: await findShippedServer(), ...options });
 }
 
 /** The port of a server whose `websocket` block lets it choose one. */

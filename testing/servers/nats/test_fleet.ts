@@ -6,7 +6,7 @@
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import type { BusBounds } from "../../../lib/bus/nats_settings.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
-import { type NatsServer, startNatsServer } from "./nats_server.ts";
+import { type NatsServer, startShippedServer } from "./nats_server.ts";
 import { fleetAccountsConfig } from "./server_config.ts";
 import { openTestBus, type TestBus } from "./test_bus.ts";
 import { CALLOUT_HEARTBEAT_KEY } from "../../../fleet/logins/records.ts";
@@ -45,7 +45,7 @@ export function openFleetBus(
 
 /** Starts it, makes the buckets, and connects everyone. */
 export async function openTestFleet(): Promise<TestFleet> {
-  const server = await startNatsServer({ config: testFleetConfig() });
+  const server = await startShippedServer({ config: testFleetConfig() });
   const operator = await openFleetBus(server, "operator");
   await operator.ensureBuckets(BUCKET_SPECS, FLEET_SIZE, 1);
   const [a, b] = [await openFleetBus(server, "a"), await openFleetBus(server, "b")];

@@ -1,8 +1,10 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { createHash } from "node:crypto";
 import { join } from "node:path";
+import { shippedServerWarning } from "../../../build/release_folder.ts";
 import { sourcePaths } from "../../../build/source_tree.ts";
 import { offlineCompiler } from "../../../testing/builds/lab_toolchain.ts";
+import { findShippedServer, natsServerVersion } from "../../../testing/servers/nats/find_nats_server.ts";
 import { inTempDir } from "../../../testing/temp_files.ts";
 import { tryProgram } from "../../../testing/run_program.ts";
 
@@ -15,10 +17,12 @@ async function build(outDir: string, args: string[], env: Record<string, string>
 Deno.test("a release folder matches its manifest and checksums, and is reproducible", () =>
   inTempDir(async (dir) => {
     const sums: string[] = [];
+    const natsVersion = await natsServerVersion(await findShippedServer());
+    const warning = shippedServerWarning(natsVersion);
     for (const name of ["one", "two"]) {
       const release = join(dir, name);
       const { code, err, out } = await build(release, ["--format=script", "--version=1.2.3-rc.1"]);
-      assertEquals([code, err], [0, ""]);
+      assertEquals([code, err], [0, warning === undefined ? "" : `build: ${warning}\n`]);
       assertStringIncludes(out, `release 1.2.3-rc.1: ${release}`);
       const text = await Deno.readTextFile(join(release, "SHA256SUMS"));
       assertStringIncludes(out, `install.sh --sums-sha256 ${createHash("sha256").update(text).digest("hex")}\n`);
@@ -38,7 +42,7 @@ Deno.test("a release folder matches its manifest and checksums, and is reproduci
     assertEquals(await Deno.readTextFile(join(release, "VERSION")), "1.2.3-rc.1\n");
     assertStringIncludes(await Deno.readTextFile(join(release, "THIRD-PARTY-NOTICES.txt")), "@nats-io/nats-core@");
     const natsServer = join(release, "runtime", Deno.build.arch, "nats-server");
-    assertMatch((await tryProgram(natsServer, ["--version"])).out, /^nats-server: v2/);
+    assertEquals(await natsServerVersion(natsServer), natsVersion);
     assertMatch(await Deno.readTextFile(`${natsServer}.LICENSE`), /The NATS Authors.*Apache License.*CONDITIONS\n$/s);
     const rules = await Deno.readTextFile(join(release, "deploy/prometheus/rules.yaml"));
     const [runbook = ""] = rules.match(/(?<=runbook: )[^#]+/) ?? [];

@@ -6,7 +6,7 @@ import { AdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { connectBus } from "../../../lib/bus/client/connect.ts";
 import { bytes } from "../../../testing/bytes.ts";
 import { fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
-import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { startShippedServer } from "../../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 
 interface Saved {
@@ -34,7 +34,7 @@ Deno.test("a restore that this server or login cannot finish deletes nothing", a
   await using temporary = await tempFolder();
   const { dir } = temporary;
   await using stack = new AsyncDisposableStack();
-  const server = await startNatsServer({ config: `authorization: ${JSON.stringify({ users: USERS })}` });
+  const server = await startShippedServer({ config: `authorization: ${JSON.stringify({ users: USERS })}` });
   stack.defer(() => server.stop());
   const auth = { kind: "password", user: "admin", password: { value: "p" } } as const;
   const bus = new AdminBus(await connectBus({ servers: [server.url], name: "test", auth }));

@@ -5,7 +5,7 @@ import { connectBus } from "../../../lib/bus/client/connect.ts";
 import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
 import type { BusStatus } from "../../../lib/bus/port.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../../lib/config/read_config.ts";
-import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { startShippedServer } from "../../../testing/servers/nats/nats_server.ts";
 import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
 import { testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
@@ -14,7 +14,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 const LOGIN_TIMEOUT_MS = 60_000;
 
 async function withServer(config: string, body: (outcome: (auth: BusAuth) => Promise<string>) => Promise<void>) {
-  const server = await startNatsServer({ jetStream: false, config });
+  const server = await startShippedServer({ jetStream: false, config });
   const outcome = async (auth: BusAuth) => {
     try {
       await (await connectBus(testBusOptions(server, { auth, bounds: { connectTimeoutMs: LOGIN_TIMEOUT_MS } })))
@@ -140,7 +140,7 @@ Deno.test("a login fails at once if the server closes instead of answering", asy
 Deno.test("a secret is reread for each login, and prolonged refusals do not close the bus", async () => {
   const user = (password: string) => usersConfig([{ user: "device-1", password }]);
   await withSecret("first", async (file) => {
-    const server = await startNatsServer({ jetStream: false, config: user("first") });
+    const server = await startShippedServer({ jetStream: false, config: user("first") });
     const auth: BusAuth = { kind: "password", user: "device-1", password: { file } };
     const bus = await connectBus(testBusOptions(server, { auth, bounds: { reconnectMaxMs: 30 } }));
     const seen: BusStatus["kind"][] = [];
@@ -168,7 +168,7 @@ Deno.test("a secret is reread for each login, and prolonged refusals do not clos
 });
 
 Deno.test("an idle bus can be closed while its logins are refused", async () => {
-  const server = await startNatsServer({ jetStream: false, config: usersConfig([{ user: "u", password: "p" }]) });
+  const server = await startShippedServer({ jetStream: false, config: usersConfig([{ user: "u", password: "p" }]) });
   const auth: BusAuth = { kind: "password", user: "u", password: { value: "p" } };
   const bus = await connectBus(testBusOptions(server, { auth }));
   await server.restart({ config: usersConfig([{ user: "u", password: "other" }]) });

@@ -7,7 +7,7 @@ import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytes } from "../../../testing/bytes.ts";
 import { assertNoSkew, text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { startShippedServer } from "../../../testing/servers/nats/nats_server.ts";
 import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
 import { openTestBus, STEADY_WATCH, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { allEntries } from "../../../testing/servers/nats/test_fleet.ts";
@@ -251,7 +251,7 @@ fleetTest("a request's reply subject cannot reach another device", async ({ oper
 Deno.test("the same replies do harm within one account, which is why devices have their own", async () => {
   const permissions = devicePermissions("b");
   const allow = permissions.publish.allow.map((subject) => subject.replace(API, "$JS.API"));
-  const server = await startNatsServer({
+  const server = await startShippedServer({
     config: usersConfig([
       { user: "operator", password: "x" },
       { user: "b", password: "x", permissions: { ...permissions, publish: { allow } } },

@@ -7,7 +7,6 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
-import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { startSquid } from "../../../testing/servers/proxies/squid.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
@@ -40,9 +39,8 @@ async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
   await resolve(OLD_NAME);
   const create = async (options: Partial<ContainerOptions>) =>
     stack.use(await LabDevice.create({ system: lab.device.system, binds: {}, ...options }));
-  const natsServer = await Deno.realPath(await findNatsServer());
   const server = await create({
-    binds: { ...dns, "/root/release": `${folder}/release`, "/usr/local/bin/nats-server": natsServer },
+    binds: { ...dns, "/root/release": `${folder}/release` },
     firewall: [downloads.route],
   });
   await server.boot();
