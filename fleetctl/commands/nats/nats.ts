@@ -44,6 +44,7 @@ import { CA_FILE, readPlan, savedSecrets, seedFile } from "../../nats/control_fi
 import { Folder } from "../../nats/folder.ts";
 import { deviceUrls } from "../../nats/plan.ts";
 import { serverConfig } from "../../nats/server_config.ts";
+import { unpatchedWarning } from "../../nats/server_versions.ts";
 import { note, type Terminal, withProgress } from "../../render/terminal.ts";
 import { type CommandRunner, type FleetctlWorld, requireActiveStore } from "../../runner.ts";
 import { addBackup, bucketPrinter, LEFT_OUT } from "./nats_backup.ts";
@@ -149,12 +150,18 @@ const CHECK_HELP = `
 Examples:
   fleetctl nats check --dir fleet
 
-Exits with 1 if a server differs, or 5 if one is unreachable.`;
+Exits with 1 if a server differs, or 5 if one is unreachable. An unpatched nats-server is only a warning.`;
 
 function addCheck(nats: Command, runner: CommandRunner): void {
   nats.command("check").description("compare the running servers with the configuration that 'nats init' wrote")
     .addOption(folderOption()).addHelpText("after", CHECK_HELP)
     .action((_options, command) => runner.runStandalone(checkCommand, command.optsWithGlobals()));
+  // The installer asks this about a server that may not be running.
+  nats.command("__warn-unpatched", { hidden: true }).argument("<version>").option("--websocket")
+    .action(async (version, { websocket = false }) => {
+      const warning = unpatchedWarning(version, websocket);
+      if (warning !== undefined) await runner.world.terminal.out(`${warning}\n`);
+    });
 }
 
 interface CheckOptions {
@@ -176,8 +183,12 @@ async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld):
   const timeoutMs = bounds.connectTimeoutMs ?? NATS_CONNECT_TIMEOUT_MS;
   let exitCode: ExitCode = EXIT.ok;
   for (const url of options.server ? parseServers(options.server, "--server").servers : deviceUrls(plan)) {
-    const connect = (login: CheckedLogin) =>
-      connectBus({ servers: [url], name: "fleetctl nats check", ...login, tls, bounds });
+    let version: string | undefined;
+    const connect = async (login: CheckedLogin) => {
+      const bus = await connectBus({ servers: [url], name: "fleetctl nats check", ...login, tls, bounds });
+      version = bus.core.connection.info?.version;
+      return bus;
+    };
     const check = isWebSocketUrl(url) ? checkLogin : checkServer;
     let lines: string[];
     try {
@@ -191,6 +202,9 @@ async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld):
     for (const line of lines.length === 0 ? ["no differences"] : lines) {
       await terminal.out(`${url}: ${printable(line)}\n`);
     }
+    const hasWebSocket = plan.websocketPort !== undefined || isWebSocketUrl(url);
+    const unpatched = version === undefined ? undefined : unpatchedWarning(version, hasWebSocket);
+    if (unpatched !== undefined) await note(terminal, `${url}: warning: ${printable(unpatched)}`);
     // The certificate is checked even after a failed login, because its expiry may be the cause.
     const endMs = await withDeadline(timeoutMs, "read the certificate", (signal) => certificateExpiryMs(url, signal))
       .catch(() => undefined);

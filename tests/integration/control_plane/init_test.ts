@@ -4,12 +4,19 @@ import { FLEET_SIZE_MAX } from "../../../contracts/core/limits.ts";
 import { CERTIFICATE_RENEW_DAYS, CERTIFICATE_VALID_DAYS } from "../../../fleetctl/nats/certificates.ts";
 import { readPlan, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
 import { Folder } from "../../../fleetctl/nats/folder.ts";
+import { OLDEST_PATCHED_VERSION } from "../../../fleetctl/nats/server_versions.ts";
+import { isOlderVersion } from "../../../lib/bus/nats_core.ts";
 import { loadConfig } from "../../../operator/config.ts";
-import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { websocketPortOf } from "../../../testing/servers/nats/nats_server.ts";
+import {
+  findOldestServer,
+  findShippedServer,
+  natsServerVersion,
+} from "../../../testing/servers/nats/find_nats_server.ts";
+import { startNatsServer, websocketPortOf } from "../../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 
 Deno.test("nats init changes only what its options or a deleted secret require", async () => {
@@ -133,6 +140,24 @@ Deno.test("nats check reports each difference of a running server", async () => 
   await fails(`nats check --dir ${plane.dir}`, 5, "websocket.port is not set", `${websocket}: Cannot connect`);
   await plane.server.pause();
   await fails(`nats check --dir ${plane.dir} --timeout 1`, 5, "no answer within");
+});
+
+Deno.test("nats check warns of an unpatched server and of its WebSocket port, and still exits with 0", async () => {
+  const programs = new Set([await findOldestServer() ?? await findShippedServer(), await findShippedServer()]);
+  for (const program of programs) {
+    const version = await natsServerVersion(program);
+    const isUnpatched = isOlderVersion(version, OLDEST_PATCHED_VERSION);
+    for (const ports of [{}, { websocketPort: -1 }]) {
+      const start = (options = {}) => startNatsServer({ ...options, program });
+      await using plane = await startControlPlane({ ...ports, start });
+      const { code, err } = await fleetctl(`nats check --dir ${plane.dir}`);
+      const said = [`${plane.url}: warning: nats-server ${version} is unpatched`, "WebSocket port"];
+      assertEquals(
+        [code, ...said.map((text) => err.includes(text))],
+        [0, isUnpatched, isUnpatched && "websocketPort" in ports],
+      );
+    }
+  }
 });
 
 Deno.test("nats check sees whether the callout is configured, encrypted and running", async () => {
