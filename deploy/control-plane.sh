@@ -8,6 +8,7 @@ LIBRARY=/usr/lib/harmony-control
 STATE=/var/lib/harmony-control
 CONFIG=/etc/harmony-control
 DENO=$LIBRARY/deno
+NATS_SERVER=$LIBRARY/nats-server
 PROGRAMS='fleet-operator fleetctl'
 FLEETCTL=/usr/local/bin/fleetctl
 # In starting order. Each has a user of the same name.
@@ -39,11 +40,12 @@ control_install() {
   # Finds invalid options before anything has changed.
   nats_init --dry-run
   if { has_callout || [ -n "$join_group" ]; } && is_too_old_for_callout; then
-    die "cannot use $nats_binary: devices with tokens need nats-server 2.10.4 or newer, found \"$nats_version\""
+    die "cannot use $nats_binary: devices with tokens need nats-server 2.10.4 or newer, found $nats_version"
   fi
   [ "$(printf '%s' "$init_options" | grep -cx -e --host)" -le 1 ] ||
     usage_error '--control-plane sets up one machine; for a cluster, use fleetctl nats init'
   check_websocket_port
+  back_up_before_upgrade
   put_directory "$CONFIG" 755 root:root
   put_directory "$STATE" 755 root:root
   [ -z "$restore_from" ] || restore_keys
@@ -66,6 +68,7 @@ control_install() {
   if [ "$backup_dir" = none ]; then remove_backup_timer; else put_backup_timer; fi
   if [ "$changes" = 0 ]; then say 'Nothing to change'; else say "$changes changes"; fi
   note_backups
+  note_nats_version
   [ -z "$operator_off" ] || note_operator_off
   [ -z "$join_group" ] || [ "$dry" = no ] || write_join_file
   if may_start; then wait_for_control_plane; fi
@@ -103,7 +106,7 @@ is_masked() { readlink -- "$root$UNITS/$1.service" "$root/run/systemd/system/$1.
 is_disabled() { [ -f "$root$UNITS/$1.service" ] && ! starts_at_boot "$1"; }
 starts_at_boot() { [ -L "$root$UNITS/multi-user.target.wants/$1.service" ]; }
 
-is_too_old_for_callout() { matches "$nats_version" 'nats-server: v2\.10\.[0-3]([^0-9].*)?'; }
+is_too_old_for_callout() { is_older "$nats_version" 2.10.4; }
 has_callout() { [ -f "$keys/callout/callout.json" ] || grep -q callout.json "$work/init"; }
 
 # A web server often has port 443, and NATS does not start at all if one of its ports is taken.
@@ -112,33 +115,6 @@ check_websocket_port() {
   matches "$websocket_port" '[0-9]+' && has ss || return 0
   ss -Hltnp "sport = :$websocket_port" 2>/dev/null | grep -qv '"nats-server"' || return 0
   die "cannot use --websocket-port $websocket_port: another program listens there; choose another port, and let that program forward to it (--websocket-url)"
-}
-
-# Sets nats_binary and nats_version, and nats_path if the server comes from the release. The installed server comes
-# before PATH and the release, so that a rerun never downgrades it.
-choose_nats() {
-  nats_path=''
-  [ -n "$nats_binary" ] || [ ! -x "$root$LIBRARY/nats-server" ] || nats_binary=$root$LIBRARY/nats-server
-  if [ -z "$nats_binary" ] && in_release "runtime/$arch/nats-server" && ! has_usable_nats; then
-    nats_path=runtime/$arch/nats-server
-    stage_or_borrow "$nats_path"
-    nats_binary=$staged
-  fi
-  [ -n "$nats_binary" ] || nats_binary=$(command -v nats-server) ||
-    die "cannot find nats-server in PATH, and the release has none for $arch: install version 2.10.4 or newer, or name it with --nats-binary FILE"
-  { [ -f "$nats_binary" ] && [ -x "$nats_binary" ]; } || die "cannot use $nats_binary: it is not an executable file"
-  nats_binary=$(readlink -f -- "$nats_binary")
-  read_nats_version "$nats_binary" ||
-    die "cannot use ${nats_path:-$nats_binary}: nats-server 2.10 or newer is required, found \"$nats_version\""
-}
-
-has_usable_nats() { has nats-server && read_nats_version nats-server && ! is_too_old_for_callout; }
-
-# read_nats_version PROGRAM: sets nats_version, and fails unless the program is nats-server 2.10 or newer.
-read_nats_version() {
-  "$1" --version </dev/null >"$work/output" 2>&1 || :
-  nats_version=$(first_output_line)
-  matches "$nats_version" 'nats-server: v(2\.[1-9][0-9]|[3-9]).*'
 }
 
 # Runs each program once, before it replaces one that works. Sets fleetctl_now.
@@ -185,11 +161,7 @@ init_failure() { { sed -n 's/^fleetctl: //p' "$work/output" | grep . || first_ou
 put_control_programs() {
   [ -z "${deno_file:-}" ] || put_file "$deno_file" "$DENO" 755 root:root ''
   [ -z "${deno_path:-}" ] || put_release "$deno_path" "$DENO" 755 ''
-  if [ -n "$nats_path" ]; then
-    put_release "$nats_path" "$LIBRARY/nats-server" 755 ''
-  else
-    put_file "$nats_binary" "$LIBRARY/nats-server" 755 root:root ''
-  fi
+  put_nats
   for program in $PROGRAMS; do put_release "$programs/$program" "$LIBRARY/$program" 755 ''; done
   printf '#!/bin/sh\nexport FLEET_DENO=%s\nexec %s/fleetctl "$@"\n' "$DENO" "$LIBRARY" >"$work/wrapper"
   put_parent "${FLEETCTL%/*}"
@@ -210,7 +182,8 @@ put_service() {
   put_parent "$UNITS"
   put_release "systemd/$1.service" "$UNITS/$1.service" 644 reload
   [ "$dry" = no ] || return 0
-  for service_file in "$root$(folder_of "$1")"/*; do own "root:$1" "$service_file"; done
+  # The restore of an earlier release may have brought links, and chown would give their targets to the service.
+  for service_file in "$root$(folder_of "$1")"/*; do [ -L "$service_file" ] || own "root:$1" "$service_file"; done
   # A reboot during a restore must not start an empty fleet.
   if [ -n "$restore_from" ]; then set_start_at_boot disable "$1"; else set_start_at_boot enable "$1"; fi
 }
@@ -226,11 +199,11 @@ set_start_at_boot() {
 # start_services NAMES: restarts only those whose files have changed since their last start, because restarting NATS
 # disconnects every device.
 start_services() {
-  "$root$LIBRARY/nats-server" -t --config "$root$CONFIG/nats-1/nats.conf" >"$work/output" 2>&1 ||
+  "$root$NATS_SERVER" -t --config "$root$CONFIG/nats-1/nats.conf" >"$work/output" 2>&1 ||
     die "nats-server rejects its configuration, so nothing was restarted: $(first_output_line)"
   reload
   for service in $1; do
-    if [ "$service" = fleet-nats ]; then set -- "$root$LIBRARY/nats-server"; else set -- "$root$LIBRARY/fleet-operator" "$root$DENO"; fi
+    if [ "$service" = fleet-nats ]; then set -- "$root$NATS_SERVER"; else set -- "$root$LIBRARY/fleet-operator" "$root$DENO"; fi
     # A compiled build has no Deno.
     start_digest=$(cat -- "$@" "$root$UNITS/$service.service" "$root$(folder_of "$service")"/* 2>/dev/null | sha256sum)
     if is_active "$service.service" && grep -qsxF "$start_digest" "$root$STATE/started-$service"; then continue; fi
@@ -286,9 +259,11 @@ wait_for_control_plane() {
 }
 
 # as_admin ARGUMENTS: runs fleetctl with the first administrator's login, and saves what it prints in $work/output.
-as_admin() {
-  for admin_config in "$root$CONFIG"/admins/*/fleetctl.json; do break; done
-  env -i "$root$FLEETCTL" --config "$admin_config" "$@" </dev/null >"$work/output" 2>&1
+as_admin() { env -i "$root$FLEETCTL" --config "$(admin_config)" "$@" </dev/null >"$work/output" 2>&1; }
+
+admin_config() {
+  set -- "$root$CONFIG"/admins/*/fleetctl.json
+  printf '%s' "$1"
 }
 
 # Writes join.json into the current directory. An existing file stays, so that a repeated run creates no second token.
@@ -302,6 +277,129 @@ write_join_file() {
       die "the control plane is ready, but join.json was not written: $(init_failure)"
     say "$(cat "$work/output")"
   fi
+}
+
+# ---- nats-server ----
+
+# Sets nats_binary and nats_version to the server to install, and nats_path if that comes from the release. Also sets
+# installed_nats and release_nats to the versions of those servers, or to nothing. A rerun keeps the installed server,
+# because another one changes the data, which the administrator must choose.
+choose_nats() {
+  release_nats_path=runtime/$arch/nats-server
+  installed_nats=$(nats_version_of "$root$NATS_SERVER")
+  nats_path='' release_nats=''
+  if [ -z "$nats_binary" ] && [ -x "$root$NATS_SERVER" ]; then
+    nats_binary=$root$NATS_SERVER
+    # The release's version is only for a note, so a failure to fetch that server must not end the run.
+    if (stage_or_borrow "$release_nats_path") 2>/dev/null; then stage_release_nats; fi
+  elif [ -z "$nats_binary" ]; then
+    choose_first_nats
+  elif [ "$nats_binary" = "$(release_location)/$release_nats_path" ]; then
+    stage_release_nats
+    nats_path=$release_nats_path nats_binary=$staged
+  fi
+  { [ -f "$nats_binary" ] && [ -x "$nats_binary" ]; } || die "cannot use $nats_binary: it is not an executable file"
+  nats_binary=$(readlink -f -- "$nats_binary")
+  nats_version=$(nats_version_of "$nats_binary")
+  ! is_older "$nats_version" 2.10.0 ||
+    die "cannot use ${nats_path:-$nats_binary}: nats-server 2.10 or newer is required, found \"$(first_output_line)\""
+}
+
+# Picks the newer of the release's server and the one in PATH.
+choose_first_nats() {
+  nats_binary=$(command -v nats-server) || in_release "$release_nats_path" ||
+    die "cannot find nats-server in PATH, and the release has none for $arch: install version 2.10.4 or newer, or name it with --nats-binary FILE"
+  in_release "$release_nats_path" || return 0
+  stage_release_nats
+  is_older "$release_nats" "$(nats_version_of "$nats_binary")" || nats_path=$release_nats_path nats_binary=$staged
+}
+
+stage_release_nats() {
+  stage_or_borrow "$release_nats_path"
+  release_nats=$(nats_version_of "$staged")
+}
+
+# nats_version_of PROGRAM: prints a version such as 2.10.27, or nothing. The program's own output is in $work/output.
+nats_version_of() {
+  "$1" --version </dev/null >"$work/output" 2>&1 || :
+  sed -n '1s/^nats-server: v\([0-9]\{1,\}\.[0-9]\{1,\}\.[0-9]\{1,\}\).*/\1/p' "$work/output"
+}
+
+# is_older VERSION OTHER. An empty version is older than any other.
+is_older() { ! printf '%s\n' "$2" "$1" | sort -V -C; }
+
+# A newer server may change the data so that the older one cannot read it, or restore a later backup. Other replacements
+# need no backup, so that going back works while NATS is down.
+back_up_before_upgrade() {
+  [ "$backup_dir" != none ] && [ -z "$restore_from" ] && is_active fleet-nats.service || return 0
+  is_older "$installed_nats" "$nats_version" || return 0
+  ! is_backup_mount_missing || refuse_upgrade "$backup_mount is not mounted"
+  if [ "$dry" = yes ]; then
+    changed "back up to $backup_dir"
+    return 0
+  fi
+  with_progress 'backing up' back_up_now || refuse_upgrade "$(init_failure)"
+  changed "back up to $(sed -n 's/^Saved to //p' "$work/output")"
+}
+
+# Does what fleet-backup.service does. That unit may be missing, or name another folder than this run.
+back_up_now() {
+  env -i FLEET_DENO="$(current_deno)" "$fleetctl_now" --config "$(admin_config)" \
+    nats backup "$root$backup_dir" --keep 7 --dir "$root$CONFIG" </dev/null >"$work/output" 2>&1
+}
+
+refuse_upgrade() {
+  die "cannot back up before upgrading nats-server, so nothing was replaced: $1; fix that, name another folder with --backup-dir DIR, or turn backups off with --no-backups"
+}
+
+# Installs the chosen server, and keeps the one that it replaces under the name of its version.
+put_nats() {
+  if [ -f "$root$NATS_SERVER" ] && ! cmp -s -- "$nats_binary" "$root$NATS_SERVER"; then
+    # The chosen server may be the kept file of the same version, which is about to be replaced.
+    if [ "$dry" = no ] && [ -z "$nats_path" ]; then
+      cp -- "$nats_binary" "$work/nats-server"
+      nats_binary=$work/nats-server
+    fi
+    put_file "$root$NATS_SERVER" "$NATS_SERVER-v${installed_nats:-unknown}" 755 root:root ''
+    [ -z "$installed_nats" ] || [ "$dry" = yes ] ||
+      say "Note: to go back to nats-server $installed_nats, run: $(command_for_nats "$root$NATS_SERVER-v$installed_nats")"
+  fi
+  if [ -n "$nats_path" ]; then
+    put_release "$nats_path" "$NATS_SERVER" 755 ''
+  else
+    put_file "$nats_binary" "$NATS_SERVER" 755 root:root ''
+  fi
+}
+
+note_nats_version() {
+  set -- nats __warn-unpatched "$nats_version"
+  if [ -n "$websocket_port" ] || grep -qs '"websocketPort"' "$keys/plan.json"; then set -- "$@" --websocket; fi
+  # A staged fleetctl has been renamed into place by now.
+  [ "$dry" = yes ] || fleetctl_now=$root$LIBRARY/fleetctl deno_now=''
+  unpatched=$(FLEET_DENO=$(current_deno) "$fleetctl_now" "$@" </dev/null 2>/dev/null) || unpatched=''
+  [ -z "$unpatched" ] || warn "warning: $unpatched"
+  is_older "$nats_version" "$release_nats" || return 0
+  say "Note: nats-server stays at $nats_version. To upgrade it to this release's $release_nats, run:"
+  say "  $(command_for_nats "$(release_location)/$release_nats_path")"
+}
+
+# command_for_nats FILE: prints the command that installs this server with this release.
+command_for_nats() {
+  if [ -f "$from/install.sh" ]; then
+    printf '%s' "$(quoted "$(release_location)/install.sh")"
+  else
+    case ${0##*/} in *.sh) printf '%s' "$(quoted "$(readlink -f -- "$0")")" ;; *) printf 'sh install.sh' ;; esac
+    printf ' --from %s' "$(quoted "$(release_location)")"
+  fi
+  printf '%s --control-plane --nats-binary %s' "${sums_sha256:+ --sums-sha256 $sums_sha256}" "$(quoted "$1")"
+}
+
+# Prints the release's URL, or the absolute path of its folder.
+release_location() { case $from in https://*) printf '%s' "$from" ;; *) readlink -f -- "$from" ;; esac; }
+
+# Prints a word so that a shell reads it back unchanged.
+quoted() {
+  if matches "$1" '[A-Za-z0-9_./:@+-]+'; then printf '%s' "$1"; else printf "'%s'" "$(printf '%s' "$1" | sed "s/'/'\\\\''/g")"; fi
 }
 
 # ---- Daily backups ----
@@ -320,7 +418,8 @@ choose_backup_dir() {
   esac
 }
 
-backup_setting() { sed -n "s/^$1=//p" "$keys/backup.env" | tr -d '"\r'; }
+# The file may come from a backup, and root's service reads the values, so they must stay within their quotes.
+backup_setting() { sed -n "s/^$1=//p" "$keys/backup.env" | tail -n 1 | tr -d '"\\\r'; }
 
 # Prints the mount point of the backup folder, which need not exist yet. Prints nothing for the system's own disk.
 find_backup_mount() {
@@ -344,7 +443,9 @@ put_backup_timer() {
   # An existing folder may be shared, so it keeps its mode. Each backup in it admits only root.
   if [ ! -d "$root$backup_dir" ] && ! is_backup_mount_missing; then
     put_parent "${backup_dir%/*}/"
-    put_directory "$backup_dir" 700 root:root
+    changed "create $backup_dir"
+    # No chown or chmod follows: a share may refuse them, and another user could put a link here first.
+    [ "$dry" = yes ] || (umask 077 && mkdir -- "$root$backup_dir")
   fi
   [ -f "$root$BACKUP_STAMP" ] || put_file /dev/null "$BACKUP_STAMP" 644 root:root ''
   for unit in fleet-backup.service fleet-backup.timer; do put_release "systemd/$unit" "$UNITS/$unit" 644 reload; done
@@ -389,19 +490,19 @@ open_backup() {
   # someone has finished the restore by hand.
   [ ! -e "$root$STATE/nats-1/jetstream" ] || { [ -e "$root$RESTORE_MARK" ] && is_stopped fleet-operator.service; } ||
     die "refused: this server has a fleet's data; use 'fleetctl nats restore --replace', or stop fleet-nats and move $STATE/nats-1/jetstream away"
-  # The timer's backups are named by date, so the last one is the newest.
-  for manifest in "$restore_from"/[0-9]*/backup.json "$restore_from/backup.json"; do
-    [ ! -f "$manifest" ] || restore_from=$(readlink -f -- "${manifest%/*}")
-  done
-  [ -f "$restore_from/backup.json" ] || die "cannot use $restore_from: it has no backup.json, so it is not a complete backup"
+  choose_backup
+  require_plain_files "$restore_from"
   keys=$work/harmony-control
   if [ -d "$restore_from/keys" ]; then
-    (cd -- "$restore_from/keys" && sha256sum --quiet --check ../keys.sha256) >"$work/output" 2>&1 ||
+    cp -RP --preserve=timestamps -- "$restore_from/keys" "$keys"
+    # Another user may still be changing the backup, so the checks that count are those of the copy.
+    require_plain_files "$keys"
+    (cd -- "$keys" && sha256sum --quiet --check "$restore_from/keys.sha256") >"$work/output" 2>&1 ||
       die "cannot use $restore_from: its keys are damaged: $(first_output_line)"
-    cp -R --preserve=timestamps -- "$restore_from/keys" "$keys"
   elif [ -f "$restore_from/keys.tar" ]; then
     tar -C "$work" -xf "$restore_from/keys.tar" --no-same-owner harmony-control >"$work/output" 2>&1 ||
       die "cannot use $restore_from/keys.tar: $(first_output_line)"
+    require_plain_files "$keys"
   else
     keys=$root$CONFIG
   fi
@@ -412,6 +513,23 @@ open_backup() {
   cmp -s -- "$keys/ca/key.pem" "$root$CONFIG/ca/key.pem" || die "refused: $CONFIG has the keys of another fleet; move that folder away"
   # Only the data was lost. The backup's logins may be older than this server's.
   keys=$root$CONFIG
+}
+
+# Sets restore_from to the backup that it names, or to the newest one in it. Only the named path may be a link.
+choose_backup() {
+  backups=$(readlink -f -- "$restore_from") || backups=$restore_from
+  # The timer's backups are named by date, so the last one is the newest.
+  for backup in "$backups"/[0-9]* "$backups"; do
+    [ -L "$backup" ] || [ ! -f "$backup/backup.json" ] || restore_from=$backup
+  done
+  [ -f "$restore_from/backup.json" ] || die "cannot use $restore_from: it has no backup.json, so it is not a complete backup"
+}
+
+# require_plain_files FOLDER: refuses links, pipes and devices. Owners do not matter, since anyone may have made the copy.
+require_plain_files() {
+  odd_file=$(find "$1" ! -type f ! -type d -print -quit 2>/dev/null | printable)
+  [ -z "$odd_file" ] ||
+    die "cannot use $restore_from: ${odd_file#"$1"/} is a link or a special file; put a copy of the real file in its place"
 }
 
 verify_archives() {
@@ -459,7 +577,9 @@ restore_data() {
 # The data that an interrupted restore has left may have been completed by hand and used since, so it is never deleted.
 set_data_aside() {
   aside=$(mktemp -d "$root$STATE/nats-1/before-restore.XXXXXX")
-  mv -- "$root$STATE/nats-1/jetstream" "$aside"
+  # The server's user owns nats-1, and could replace the new folder with a link.
+  (cd -P -- "$aside" && [ "$PWD" = "$(readlink -f -- "${aside%/*}")/${aside##*/}" ] && mv -T -- ../jetstream jetstream) ||
+    die "cannot move the data of the earlier attempt to ${aside#"$root"}"
   say "Note: the data of the earlier attempt is now in ${aside#"$root"}; delete that folder when you no longer need it"
 }
 

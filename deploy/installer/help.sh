@@ -100,8 +100,8 @@ control plane (NATS, operator and auth callout on this machine; options are
 remembered):
   --host NAME                name or address at which devices reach this machine
   --nats-binary FILE         nats-server 2.10 or newer, 2.10.4 with an issuer
-                             (default: the installed server, then PATH, then the
-                             release's)
+                             (default: the installed server, or else the newer
+                             of the release's and the one in PATH)
   --join-group GROUP         in this run, write ./join.json for devices of this
                              group, unless that file exists
   --join-uses N              how many devices may join with that file (default:

@@ -1,32 +1,11 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
-import { createHash } from "node:crypto";
+import { PINNED_SERVER_VERSION } from "../../../fleetctl/nats/server_versions.ts";
 import { identitySettings } from "../../../lib/identity/identity_settings.ts";
-import { keptScript } from "../../../testing/builds/kept_script.ts";
-import { ownCache } from "../../../testing/builds/own_cache.ts";
 import { runProgram, shellQuote } from "../../../testing/run_program.ts";
+import { controlPlaneRelease, refuses, writeBackup, writePrinting } from "./control_plane_release.ts";
 import { InstallSandbox } from "./install_sandbox.ts";
 
-const DEPLOY = new URL("../../../deploy/", import.meta.url);
 const ZITADEL = ["--zitadel-url", "https://id.example/", "--zitadel-project", "42"];
-
-async function refuses(
-  world: InstallSandbox,
-  args: readonly string[],
-  exitCode: number,
-  message: string,
-): Promise<void> {
-  const { code, err } = await world.live(args);
-  assertStringIncludes(err, message);
-  assertEquals([code, err.trim().split("\n").length], [exitCode, 1], err);
-}
-
-/** A script that runs the real program. Every run of install.sh asks for its version, so it repeats the first answer. */
-async function realFleetctl(world: InstallSandbox): Promise<string> {
-  const { DENO_DIR: cache = world.path("cache") } = ownCache("fleetctl");
-  const run = `FLEET_DENO= DENO_DIR=${shellQuote(cache)} exec ${shellQuote(await keptScript("fleetctl"))}`;
-  const version = await runProgram("sh", ["-c", `${run} --version`]);
-  return `#!/bin/sh\n[ "$*" = --version ] || ${run} "$@"\nprintf %s ${shellQuote(version)}\n`;
-}
 
 Deno.test("--zitadel-key configures the identity, and leaves no copy of a replaced key", () =>
   InstallSandbox.use(async (world) => {
@@ -102,14 +81,6 @@ async function assertMountIsRemembered(world: InstallSandbox, control: readonly 
   assert(!("/mnt/nas/fleet" in await world.tree()));
   await world.live(choose);
   assertStringIncludes(await settings(), 'BACKUP_MOUNT=""');
-}
-
-/** Writes a backup without keys, whose only archive matches its checksum. */
-async function writeBackup(world: InstallSandbox, folder: string): Promise<void> {
-  const sha256 = createHash("sha256").update("archive").digest("hex");
-  const buckets = [{ name: "task-plan", config: {}, state: {}, sha256 }];
-  await world.write(world.path(folder, "task-plan.tar.s2"), "archive");
-  await world.write(world.path(folder, "backup.json"), JSON.stringify({ schema: 1, createdAt: new Date(), buckets }));
 }
 
 /** Expects an empty server, and a copy of the control plane's folder in the sandbox. */
@@ -195,20 +166,8 @@ async function assertOperatorStaysOff(world: InstallSandbox, install: readonly s
 // The lab's scenarios `production-guide-*`, `control-plane` and `lost-server` start the services.
 Deno.test("--control-plane refuses bad input, installs once and uninstalls", () =>
   InstallSandbox.use(async (world) => {
-    const release = await world.release("1.0.0");
-    const printing = (path: string, line: string) => world.write(path, `#!/bin/sh\necho '${line}'\n`, 0o755);
-    await printing(`${release}/bin/x86_64/fleet-operator`, "fleet-operator 1.0.0");
-    await world.write(`${release}/bin/x86_64/fleetctl`, await realFleetctl(world));
-    for (
-      const name of [
-        "control-plane.sh",
-        ...["nats", "operator", "callout", "dashboard", "backup"].map((name) => `systemd/fleet-${name}.service`),
-        "systemd/fleet-backup.timer",
-      ]
-    ) {
-      await Deno.copyFile(new URL(name, DEPLOY), `${release}/${name}`);
-    }
-    await world.sign(release);
+    const release = await controlPlaneRelease(world);
+    const printing = (path: string, line: string) => writePrinting(world, path, line);
     const control = ["--from", release, "--control-plane", "--no-start"];
     const first = [...control, "--host", "nats.example", ...ZITADEL];
 
@@ -238,6 +197,7 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     assertStringIncludes((await world.live([...first, "--dry-run"])).out, "would create the user fleet-callout");
     assertEquals(await world.tree(), before);
 
+    await printing(world.path("fakes/nats-server"), `nats-server: v${PINNED_SERVER_VERSION}`);
     const { code, err } = await world.live(first);
     assertEquals([code, err], [0, ""]);
     const installed = await world.tree();
@@ -289,19 +249,7 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     assertEquals(left, ["/var/backups/harmony-control"]);
     await assertBackupIsChecked(world, restore);
 
-    await printing(`${release}/runtime/x86_64/nats-server`, "nats-server: v2.11.1");
-    await world.sign(release);
-    const server = world.device("/usr/lib/harmony-control/nats-server");
-    const installedWith = async (versionInPath: string) => {
-      await printing(world.path("fakes/nats-server"), `nats-server: v${versionInPath}`);
-      assertEquals((await world.live(first)).err, "");
-      return /v([\d.]+)/.exec(await Deno.readTextFile(server))?.[1];
-    };
-    assertEquals(await installedWith("2.10.4"), "2.10.4", "a usable server in PATH comes before the release's");
-    assertEquals(await installedWith("2.9.10"), "2.10.4", "the installed server stays");
-    await Deno.remove(server);
-    assertEquals(await installedWith("2.10.3"), "2.11.1");
-
+    assertEquals((await world.live(first)).code, 0);
     await assertFailedRestoreIsSafe(world, ["--from", release, "--control-plane"]);
     await assertOperatorStaysOff(world, ["--from", release, "--control-plane"]);
   }));
