@@ -22,6 +22,7 @@ import { GRANTS } from "./grants.ts";
 import { IMAGE_DELTAS } from "./image_deltas.ts";
 import { INSTALLATION } from "./installation.ts";
 import { INTERRUPTIONS } from "./interruptions.ts";
+import { NATS_UPGRADE } from "./nats_upgrade.ts";
 import { NOT_READY } from "./not_ready.ts";
 import { ONE_IMAGE } from "./one_image.ts";
 import { LOST_SERVER } from "./lost_server.ts";
@@ -60,6 +61,7 @@ export const SCENARIOS: readonly Scenario[] = [
   CONTROL_PLANE,
   LOST_SERVER,
   ...FLEET_UPGRADES,
+  NATS_UPGRADE,
   BEHIND_A_PROXY,
   BAD_LINK,
   ONE_IMAGE,
