@@ -3,10 +3,11 @@
  *
  * @module
  */
-import { USERS } from "../../../fleetctl/nats/accounts.ts";
+import { ACCOUNTS, USERS } from "../../../fleetctl/nats/accounts.ts";
 import { ensurePassword, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
 import { Folder } from "../../../fleetctl/nats/folder.ts";
 import { type Plan, PLAN_DEFAULTS } from "../../../fleetctl/nats/plan.ts";
+import { findConnections, kick } from "../../../lib/bus/admin/server_connections.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import { startShippedServer, websocketPortOf } from "./nats_server.ts";
 import { openTestBus, type TestBus } from "./test_bus.ts";
@@ -64,6 +65,13 @@ export async function startControlPlane(
       open({ bounds, auth: role === "admin" ? auth("admin@admins", "admins/admin") : auth(USERS[role], role) }),
     connectDevice: (deviceId: string, bounds: BusOptions["bounds"] = {}) =>
       open({ deviceId, bounds, auth: auth(deviceId, `devices/${deviceId}`) }),
+    /** Makes the server close a device's connections, so that the device must log in again. */
+    async disconnectDevice(deviceId: string): Promise<void> {
+      const { core } = await open({ auth: auth(USERS.system, "system") });
+      const { found } = await findConnections(core, ACCOUNTS.devices, deviceId);
+      if (found.length === 0) throw new Error(`Cannot disconnect ${deviceId}: it is not connected`);
+      for (const connection of found) await kick(core, connection);
+    },
     [Symbol.asyncDispose]: () => owned.disposeAsync(),
   };
 }

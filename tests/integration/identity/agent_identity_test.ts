@@ -45,9 +45,9 @@ Deno.test("an agent with a key file", (t) =>
       await untilExpiry((expiresMs) => expiresMs === keyExpiresMs);
     });
 
-    await t.step("comes back with the same token after a reload of the server", async () => {
+    await t.step("comes back with the same token after the server has closed its connection", async () => {
       const before = issuer.served.tokens;
-      Deno.kill(plane.server.pid, "SIGHUP");
+      await plane.disconnectDevice(DEVICE_ID);
       await waitUntil("the next login", () => agent.output.includes("NATS is connected"), TIMEOUT_MS);
       assertEquals([await agent.stop(), issuer.served.tokens], [0, before]);
       assert(!/eyJ|PRIVATE/.test(agent.output), agent.output);

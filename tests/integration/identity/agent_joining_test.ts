@@ -53,7 +53,7 @@ Deno.test("an agent with a join token", (t) =>
     await t.step("asks for approval when the server has forgotten its key, and keeps running", async () => {
       const logins = await admin.bucket(BUCKETS.logins);
       for (const { name } of await KEYS.list(logins)) await logins.delete(KEYS.key(name));
-      Deno.kill(plane.server.pid, "SIGHUP");
+      await plane.disconnectDevice("pump-7");
       await says(agent, /fleetctl device approve pump-7/);
       await succeeds(`${ctl} device approve pump-7`);
       await says(agent, /connected to NATS/);
