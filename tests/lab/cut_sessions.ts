@@ -9,7 +9,7 @@ import type { StackClient } from "./real_stack/stack_client.ts";
 import { DB, type TerminalWindow, type Workstation } from "./workstation.ts";
 
 const RESTORE = "psql -q --single-transaction -v ON_ERROR_STOP=1";
-/** Prints the first half of the dump and then stalls, as if the rest were still on its way. */
+/** Prints half of the dump and then stalls. That half must exceed the 256 KiB that gunzip reads before it writes. */
 const HALF_DUMP = "{ head -c $(($(wc -c <dump.gz) / 2)) dump.gz; exec sleep 900; }";
 /** One restore unpacks the dump on the device, and the other on the administrator's machine. */
 const RESTORES = [
@@ -22,7 +22,7 @@ export class CutSessions {
 
   /** Creates the dump and its empty table. They last for the whole scenario. */
   async prepare(): Promise<void> {
-    await this.admin.run("{ echo 'copy restored from stdin;'; seq 200000; } | gzip >dump.gz");
+    await this.admin.run("{ echo 'copy restored from stdin;'; seq 600000; } | gzip >dump.gz");
     await this.admin.query("create table restored (id int)");
   }
 
