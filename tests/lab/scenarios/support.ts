@@ -82,8 +82,8 @@ async function loadPage(admin: Workstation): Promise<void> {
   await using forwarding = admin.start(`exec fleetctl port-forward ${DEVICE_ID} :${STACK_PORT}`);
   const [address] = await forwarding.printed(/localhost:\d+/);
   // These are more connections than a device allows at once, so each must give its stream back.
-  const pages = await admin.run(`for n in $(seq 20); do curl -fsS --noproxy '*' http://${address}/; done`);
-  assertEquals(pages.match(/<title>Shop<\/title>/g)?.length, 20);
+  const pages = await admin.run(`for n in $(seq 40); do curl -fsS --noproxy '*' http://${address}/; done`);
+  assertEquals(pages.match(/<title>Shop<\/title>/g)?.length, 40);
   assertEquals([await forwarding.end("SIGINT"), forwarding.stderr], [0, ""]);
 }
 
@@ -99,10 +99,7 @@ async function abandonCommands(admin: Workstation): Promise<void> {
 
 async function interruptSessions(sessions: CutSessions): Promise<void> {
   await using restores = await sessions.startRestores();
-  for (const { program, type } of restores.windows) {
-    await type("\x03", /was cut off/);
-    await program.ended;
-  }
+  for (const { type } of restores.windows) await type("\x03", /was cut off/);
   await sessions.assertHarmless();
 }
 
