@@ -63,7 +63,7 @@ export async function measureLogins({ directory, report, size }: FleetRun): Prom
   await (await plane.connect("admin")).ensureBuckets(BUCKET_SPECS, size, 1);
   // Two heartbeats tell each device how large the fleet is.
   await tell("beat");
-  await phase("reload", await tell("beat"), () => Deno.kill(server.pid, "SIGHUP"));
+  await tell("beat");
   const beforeCrash = await tell("count");
   await server.kill9();
   await server.restart();
