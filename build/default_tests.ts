@@ -24,6 +24,7 @@ export const OMISSIONS: readonly Omission[] = [
     what: "random stories of whole fleets",
     suite: "simulation",
     paths: [
+      "tests/simulation/fleet/drawer_test.ts",
       "tests/simulation/fleet/every_episode_test.ts",
       "tests/simulation/fleet/fleet_model_test.ts",
       "tests/simulation/fleet/stack_crashes_test.ts",

@@ -9,7 +9,7 @@ import { isTypo, type Kind, KINDS } from "./changes.ts";
 import type { Machine, Start } from "./machine.ts";
 import { isPlainlyBad } from "./plain_harm.ts";
 import { namesOf, type Truth } from "./truth.ts";
-import type { World } from "./world.ts";
+import { TICK_S, type World } from "./world.ts";
 
 const HARMED_MAX = 10;
 /** Enough for a device to report its new secret, for an operator that lags, and for its successor. */
@@ -36,6 +36,7 @@ export class HarmReferee {
   /** What offline devices had installed since the backup when it was restored. */
   readonly #forgottenChanges = new Set<Machine["changed"][Kind]>();
   #judged = 0;
+  #judgedAtMs = 0;
 
   constructor(world: World, truth: Truth) {
     this.#world = world;
@@ -71,6 +72,7 @@ export class HarmReferee {
     this.#judged = starts.length;
     for (const machine of this.#world.machines.values()) this.#judgeSecret(machine);
     this.#noteUsedSecrets();
+    this.#judgedAtMs = this.#world.nowMs();
   }
 
   /** A device that stops being a target before the operator has read of its start gives up its place. */
@@ -124,7 +126,8 @@ export class HarmReferee {
     this.#secrets.set(machine, secret);
     assert(secret !== undefined, `${id} has lost its secret`);
     assert(secret !== "undelivered", `${id} was told of a secret that it cannot fetch`);
-    const unusedMs = this.#world.nowMs() - (this.#usedUntilMs.get(secret) ?? Infinity);
+    // No operator runs while a story skips time, so a value that was in use before a skip still is afterwards.
+    const unusedMs = this.#judgedAtMs + TICK_S * 1_000 - (this.#usedUntilMs.get(secret) ?? Infinity);
     const isSet = this.#world.secrets.values().some((value) => value === secret);
     assert(isSet || unusedMs < OUT_OF_USE_AFTER_MS, `${id} is given the secret ${secret}, which was no longer in use`);
     if (!isTypo(secret) || workload.wasFailingBeforeSecret || !machine.canDownload || machine.isUnhealthy) return;
