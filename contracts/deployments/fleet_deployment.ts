@@ -109,6 +109,10 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
     "Online targets whose containers do not run or fail their checks, whichever workload they have.",
     optional(integer(0)),
   ),
+  failedReruns: described(
+    "Targets on which a previous job has failed to run again after a rollback.",
+    optional(integer(0)),
+  ),
   outageSince: described("Since when enough targets have been unhealthy to count as an outage.", optional(instant)),
   lastOutage: described("Its last outage, without any current downtime.", optional(lastOutage)),
   hasRun: described(
@@ -158,6 +162,7 @@ export type FleetDeploymentStatus = {
   readonly pending: number;
   readonly waiting?: number;
   readonly unhealthy?: number;
+  readonly failedReruns?: number;
   readonly outageSince?: string;
   readonly lastOutage?: LastOutage;
   readonly hasRun?: boolean;
@@ -401,7 +406,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   phase: oneOf(DEPLOYMENT_PHASES),
   reason: optional(reason),
   error: optional(detail),
-  note: optional(detail),
+  failedRerun: optional(detail),
   failedContainer: optional(containerName),
   healthy: optional(flag),
   serving: optional(servingWorkload),
@@ -453,8 +458,8 @@ export type DeploymentStatus = {
   readonly reason?: string;
   /** Latest error, with the container's name. */
   readonly error?: string;
-  /** A problem that does not keep the deployment from being `ready`: a previous job has failed to run again. */
-  readonly note?: string;
+  /** Why a previous job has failed to run again after a rollback. The deployment can be `ready` all the same. */
+  readonly failedRerun?: string;
   /** The container that failed. */
   readonly failedContainer?: string;
   /**

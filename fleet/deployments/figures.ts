@@ -31,6 +31,8 @@ export interface DeploymentSurvey {
   readonly tally: RolloutCount["tally"];
   /** The number of online target devices that are unhealthy. Offline devices are left out: their health is unknown. */
   readonly unhealthy: number;
+  /** The number of targets on which a previous job has failed to run again. Absent if there are none. */
+  readonly failedReruns?: number;
   readonly secretProblems?: SecretProblem[];
   readonly window?: WindowStatus | undefined;
   /** Whether any online target device is in the middle of installing a change. */
@@ -62,6 +64,7 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
     counts: { targets, ready, failed, pending: targets - ready - failed, waiting, due },
     tally,
     unhealthy: all.filter(({ isUnhealthy, version }) => isUnhealthy && version?.isOnline).length,
+    failedReruns: all.filter(({ hasFailedRerun }) => hasFailedRerun).length || undefined,
     secretProblems: secretProblems.length > 0 ? secretProblems : undefined,
     isUnderWay: all.some(({ version }) => version?.slot === "uses"),
     isRemoving: all.some(({ isLeaving }) => isLeaving),

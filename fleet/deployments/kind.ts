@@ -368,7 +368,7 @@ export function deploymentStatusColumns<T extends DeploymentOnDevice>(
 }
 
 function problemIn(report: DeploymentStatus | undefined): string | undefined {
-  return report?.error ?? report?.note;
+  return report?.error ?? report?.failedRerun;
 }
 
 /** A report's reason, with the progress of any image pulls: `Pulling (12.0 MiB of 100.0 MiB)`. */

@@ -34,6 +34,8 @@ export interface Report
   readonly error?: string;
   /** Set while the device is applying the deployment and at least one container is not up yet. */
   readonly isStarting?: true;
+  /** Set if a previous job has failed to run again after a rollback. */
+  readonly hasFailedRerun?: true;
   /** When the deployment entered the reported `phase`, by the device's clock. */
   readonly spell?: number;
   /** When a container last had an exit that is no failure, by the device's clock. */
@@ -63,6 +65,7 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
     reason,
     error,
     failedContainer: status.failedContainer,
+    hasFailedRerun: status.failedRerun !== undefined || undefined,
     ...own,
   });
 }

@@ -17,6 +17,7 @@
  *
  * @module
  */
+import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceEntry, EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
 import { whyUnfit } from "../../contracts/deployments/device_fitness.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
@@ -62,6 +63,8 @@ export interface DeploymentStanding {
   readonly outcome: Outcome | undefined;
   /** Whether the deployment is down on the device, whichever version of the containers the device has. */
   readonly isUnhealthy?: boolean;
+  /** Set if a previous job has failed to run again on the device after a rollback. */
+  readonly hasFailedRerun?: true;
   /** The device's progress in the rollout of the workload. Undefined if the deployment no longer targets the device. */
   readonly version?: Target | undefined;
   /** Set if the deployment no longer targets the device, and is about to be removed from it. */
@@ -207,7 +210,8 @@ export function workloadStanding(
 ): DeploymentStanding {
   const isWaiting = entry?.identity !== deploymentChange(deployment).identity;
   const outcome = isWaiting ? undefined : deploymentOutcome(entry, report);
-  return { isWaiting, outcome, isUnhealthy: isUnhealthy(entry, report) };
+  const rerun = defined({ hasFailedRerun: report?.hasFailedRerun });
+  return { isWaiting, outcome, isUnhealthy: isUnhealthy(entry, report), ...rerun };
 }
 
 function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Progress): Target {

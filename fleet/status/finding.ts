@@ -73,6 +73,7 @@ export const FINDING_CODES = [
   "ReleasePaused",
   "DeploymentPaused",
   "SecretProblem",
+  "RerunFailed",
   "ImagesDiffer",
   "DevicesIneligible",
   "Conflict",

@@ -152,6 +152,17 @@ export function* deploymentObstacles(deployment: FleetDeployment, view: FleetVie
       command: shell`fleetctl secret list`,
     };
   }
+  if (status?.failedReruns !== undefined) {
+    yield {
+      ...common,
+      code: "RerunFailed",
+      what: `A previous job could not restore its files on ${counted(status.failedReruns, "device")}`,
+      why: ["A release that was rolled back had run its own version of the job"],
+      since: undefined,
+      next: "The containers run, but may serve files of that release until you release another version of the job",
+      ...suggest(devicesAction("deployment", metadata.name)),
+    };
+  }
   const advice = windowAdvice(status?.window);
   if (advice.length > 0) {
     const [canaries] = canaryAdvice(metadata.name, status?.rollout?.waitingFor);

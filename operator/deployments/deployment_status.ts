@@ -51,6 +51,7 @@ export function nextDeploymentStatus(
     // If any device has failed, write even a 0, which says that no online device is unhealthy despite the failures. A
     // missing field would look like a status from an older version of the operator.
     unhealthy: unhealthy + failed > 0 ? unhealthy : undefined,
+    failedReruns: facts.failedReruns,
     outageSince: isOut ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined,
     lastOutage: nextLastOutage(previous ?? {}, isOut, nowMs),
     hasRun: hasRun || undefined,

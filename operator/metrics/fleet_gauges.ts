@@ -261,6 +261,7 @@ function healthGauges({ deployments, fleet, nowMs, schedules, tasks, unreadable 
   });
   for (const { resource, resource: { status } } of deployments.deployments) {
     if (status?.secretProblems !== undefined) unhealthy.push([[subjectOf(resource), "SecretProblem"], 1]);
+    if (status?.failedReruns !== undefined) unhealthy.push([[subjectOf(resource), "RerunFailed"], 1]);
     if (windowAdvice(status?.window).length > 0) unhealthy.push([[subjectOf(resource), "WindowProblem"], 1]);
   }
   const withProblem = (finding: DeviceProblemCode) =>

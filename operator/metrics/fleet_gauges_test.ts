@@ -57,12 +57,13 @@ Deno.test("a deployment's problems with secrets and with its window each have a 
       failed: 0,
       pending: 1,
       conditions: [],
+      failedReruns: 1,
       secretProblems: [{ reason: "NotSet", secret: "key", devices: 1 }],
       window: { waiting: 1, downloaded: 0, openings: [], absent: { devices: 1, names: ["d1"] } },
     },
   });
   const samples = await samplesFor(await MemoryFleet.open(), deployments);
-  for (const finding of ["SecretProblem", "WindowProblem"]) {
+  for (const finding of ["RerunFailed", "SecretProblem", "WindowProblem"]) {
     assertEquals(samples.get(`unhealthy_resource{resource="deployment/web",finding="${finding}"}`), 1);
   }
 });

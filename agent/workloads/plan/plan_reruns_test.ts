@@ -69,7 +69,7 @@ test("a rollback runs the old job once more, at its address, and then starts its
   await assertRuns(world, ["web 1"], 6_000);
   await assertRuns(world, ["web 1"], 600_000);
   assertEquals([names(world), world.engine.named("web-1.build")], [["web-1.build", "web-1.web"], original]);
-  assertEquals([view(world)?.serving, view(world)?.healthy, view(world)?.note], ["restored", true, undefined]);
+  assertEquals([view(world)?.serving, view(world)?.healthy, view(world)?.failedRerun], ["restored", true, undefined]);
   assertEquals(world.kept.deployments?.[0]?.reruns, undefined);
 });
 
@@ -108,7 +108,7 @@ test("a rerun that fails is a note, which blocks neither the dependant nor an un
   assertStringIncludes(view(world)?.error ?? "", `right after starting; ${note}`);
   desire(world, stack("1"));
   await until(world, "ready");
-  assertEquals([view(world)?.note, view(world)?.error], [note, undefined]);
+  assertEquals([view(world)?.failedRerun, view(world)?.error], [note, undefined]);
 
   reboot(world);
   world.begin();
@@ -116,14 +116,14 @@ test("a rerun that fails is a note, which blocks neither the dependant nor an un
   desire(world, stack("3"));
   await finish(world, "build 3");
   await until(world, "ready");
-  assertEquals(view(world)?.note, undefined);
+  assertEquals(view(world)?.failedRerun, undefined);
 });
 
 test("a rerun whose container cannot start does not keep the dependant down", async (world) => {
   await failRelease(world);
   world.engine.broken.set("web-1.build_next", "no such file");
   await assertRuns(world, ["web 1"]);
-  assertStringIncludes(view(world)?.note ?? "", "no such file");
+  assertStringIncludes(view(world)?.failedRerun ?? "", "no such file");
   assertEquals(names(world), ["web-1.build", "web-1.web"]);
 });
 
@@ -134,7 +134,7 @@ for (const [tookS, limitS] of [[1, 120], [60, 120], [200, 400]] as const) {
     await failRelease(world);
     await assertRuns(world, ["build 1"], limitS * 1_000);
     await assertRuns(world, ["web 1"]);
-    assertStringIncludes(view(world)?.note ?? "", `it was stopped after ${limitS} s`);
+    assertStringIncludes(view(world)?.failedRerun ?? "", `it was stopped after ${limitS} s`);
   });
 }
 
@@ -283,14 +283,14 @@ databaseTest("a rerun waits for a database for as long as that is starting", asy
   await assertRuns(world, ["db 1"], 500_000);
   await runJob(world, "1");
   await assertRuns(world, ["db 1", "web 1"]);
-  assertEquals(view(world)?.note, undefined);
+  assertEquals(view(world)?.failedRerun, undefined);
 });
 
 databaseTest("a rerun whose database stays unhealthy keeps the dependant down for only two minutes", async (world) => {
   world.engine.alter(runningId(world, "db"), { health: "unhealthy" });
   await assertRuns(world, ["db 1"], 100_000);
   await assertRuns(world, ["db 1", "web 1"], 20_000);
-  assertStringIncludes(view(world)?.note ?? "", "it waited in vain for db");
+  assertStringIncludes(view(world)?.failedRerun ?? "", "it waited in vain for db");
 });
 
 databaseTest("a job with a restart policy is tried again only while its database is new", async (world) => {

@@ -15,7 +15,7 @@ import { changesOf, type PassPlan, successorsWith, type Trial } from "../plan/pl
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from "./deployment_view.ts";
 
-/** The longest note of a status, in characters. The status must still fit its size limit beside the longest error. */
+/** The longest note on failed reruns, in characters. The status must fit its size limit beside the longest error. */
 const NOTE_MAX_CHARS = 256;
 
 /** The agent's knowledge of how the updates of its deployments have gone so far. */
@@ -74,7 +74,7 @@ function withReruns(view: DeploymentView, plan: PassPlan): DeploymentView {
   const note = failures.length === 0 ? undefined : bounded(failures.join("; "), NOTE_MAX_CHARS);
   const running = jobs.length === 0 ? [] : [`running the previous ${jobs.join(", ")} again`];
   const error = view.error && bounded([view.error, ...running, ...note ? [note] : []].join("; "));
-  return defined({ ...view, error, note, ...isDown && { healthy: false } });
+  return defined({ ...view, error, failedRerun: note, ...isDown && { healthy: false } });
 }
 
 /**

@@ -25,8 +25,7 @@ import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "../pla
 
 /** A deployment status without the device ID and timestamps. */
 export interface DeploymentView
-  extends
-    Pick<DeploymentStatus, "download" | "failedContainer" | "healthy" | "limitedBy" | "missed" | "note" | "serving"> {
+  extends Pick<DeploymentStatus, "download" | "failedContainer" | "healthy" | "limitedBy" | "missed" | "serving"> {
   readonly deploymentId: string;
   readonly name?: string;
   readonly generation?: number;
@@ -36,6 +35,7 @@ export interface DeploymentView
   readonly phase: DeploymentPhase;
   readonly reason?: DeploymentReason;
   readonly error?: string;
+  readonly failedRerun?: string;
   readonly excusedExitAt?: string;
   readonly containers: readonly (DeploymentStatus["containers"][number] & { readonly reason?: DeploymentReason })[];
 }

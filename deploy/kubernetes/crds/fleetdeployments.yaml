@@ -1060,6 +1060,12 @@ spec:
                   format: int64
                   minimum: 0
                   maximum: 9007199254740991
+                failedReruns:
+                  description: Targets on which a previous job has failed to run again after a rollback.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
                 outageSince:
                   description: Since when enough targets have been unhealthy to count as an outage. A UTC time such as
                     2026-01-31T12:00:00.000Z.

@@ -24,6 +24,7 @@ const FINDINGS_OF_ALERT = {
     "NoTargets",
     "NotAccepted",
     "ReleasePaused",
+    "RerunFailed",
     "RunBlocked",
     "RunFailing",
     "RunLeftOut",
