@@ -238,7 +238,7 @@ export function shippedServerWarning(version: string): string | undefined {
   if (version === PINNED_SERVER_VERSION) return undefined;
   const isUnpatched = version === "" || unpatchedWarning(version, false) !== undefined;
   return `warning: the release has ${isUnpatched ? "the unpatched " : ""}nats-server ${version}, ` +
-    `and not the pinned ${PINNED_SERVER_VERSION}; install a current Go and build again (if you have one, run ./dev setup --all first), ` +
+    `and not the pinned ${PINNED_SERVER_VERSION}; install a current Go and build again, ` +
     "or set HARMONY_NATS_SERVER to a server of that version";
 }
 

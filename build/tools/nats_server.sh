@@ -184,7 +184,7 @@ install_cluster_server() {
   local NATS_MIN_VERSION=$NATS_CLUSTER_MIN_VERSION
   fetch_nats_server nats-server-cluster ||
     say "no nats-server ${NATS_MIN_VERSION%.0} or newer here: the tests of clusters will say so"
-  echo tried >"$TOOLS/cluster-server"
+  : >"$TOOLS/cluster-server"
 }
 
 # Prints the server that a release ships: the user's choice, or else the pinned version, or else the newest one here.
@@ -201,13 +201,7 @@ shipped_server() {
 }
 
 has_pinned_server() { [[ -n ${HARMONY_NATS_SERVER:-} || $(nats_version_of "$(shipped_server)") == "$NATS_PINNED_VERSION" ]]; }
-pinned_server_ready() { [[ ${DEV_NO_NETWORK:-} == 1 ]] || has_pinned_server || has_earlier_patched_server; }
-
-# The tools of 0.3.0 have an empty marker. They keep a patched server until `./dev setup --all`, which removes the marker.
-has_earlier_patched_server() {
-  local NATS_MIN_VERSION=$NATS_PATCHED_VERSION
-  [[ -e $TOOLS/cluster-server && ! -s $TOOLS/cluster-server ]] && nats_ok "$(shipped_server)"
-}
+pinned_server_ready() { [[ ${DEV_NO_NETWORK:-} == 1 ]] || has_pinned_server; }
 
 # Never fails: without the pinned server, a build ships the next best one, and warns.
 install_pinned_server() {
