@@ -12,7 +12,7 @@ import { decodeError } from "../../contracts/core/codec.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
-import { acquireLock, type ProcessLock } from "../../lib/durable/process_lock.ts";
+import { acquireLockNoFollow, type ProcessLock } from "../../lib/durable/process_lock.ts";
 import { removeStaleTemps } from "../../lib/durable/replace_file.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import { passwordDevices, SERVER_CONFIG } from "./control_files.ts";
@@ -81,7 +81,7 @@ export async function lockFolder(
   await makeFolder(folder.path).catch(rejectAsUnusable);
   while (true) {
     await beforeTry?.().catch(rejectAsUnusable);
-    const lock = await acquireLock(join(folder.path, LOCK_FILE)).catch(rejectAsUnusable);
+    const lock = await acquireLockNoFollow(join(folder.path, LOCK_FILE)).catch(rejectAsUnusable);
     if (lock !== null) return lock;
     await systemClock.sleep(LOCK_POLL_MS, signal);
   }

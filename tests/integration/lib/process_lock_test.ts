@@ -2,7 +2,7 @@ import { fileURLToPath } from "node:url";
 import { assert, assertEquals, assertNotEquals, assertRejects } from "@std/assert";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
-import { acquireLock } from "../../../lib/durable/process_lock.ts";
+import { acquireLock, acquireLockNoFollow } from "../../../lib/durable/process_lock.ts";
 import { testReadOnly, withReadOnly } from "../../../testing/read_only_mount.ts";
 import { inTempDir } from "../../../testing/temp_files.ts";
 
@@ -75,17 +75,27 @@ Deno.test("a lock in a missing directory is a typed error", async () => {
   assert(isFleetError(error, "E_FS_ENOENT"));
 });
 
-Deno.test("a lock file that is a link is refused, and its target is neither created nor locked", () =>
+Deno.test("acquireLock() locks the target of a link that its caller names", () =>
   inTempDir(async (directory) => {
     const [path, target] = [`${directory}/lock`, `${directory}/target`];
     await Deno.symlink(target, path);
-    assert(isFleetError(await assertRejects(() => acquireLock(path)), "E_FS_ELOOP"));
+    const lock = await acquireLock(path);
+    assert(lock !== null);
+    assertEquals(await acquireLock(target), null);
+    lock.release();
+  }));
+
+Deno.test("acquireLockNoFollow() refuses a link, and neither creates nor locks its target", () =>
+  inTempDir(async (directory) => {
+    const [path, target] = [`${directory}/lock`, `${directory}/target`];
+    await Deno.symlink(target, path);
+    assert(isFleetError(await assertRejects(() => acquireLockNoFollow(path)), "E_FS_ELOOP"));
     await assertRejects(() => Deno.stat(target), Deno.errors.NotFound);
     await Deno.writeTextFile(target, "");
-    assert(isFleetError(await assertRejects(() => acquireLock(path)), "E_FS_ELOOP"));
+    assert(isFleetError(await assertRejects(() => acquireLockNoFollow(path)), "E_FS_ELOOP"));
 
     await Deno.symlink(directory, `${directory}/folder`);
-    const throughFolder = await acquireLock(`${directory}/folder/target`);
+    const throughFolder = await acquireLockNoFollow(`${directory}/folder/target`);
     assert(throughFolder !== null, "the directory may be a link");
     throughFolder.release();
   }));
