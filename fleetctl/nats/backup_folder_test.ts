@@ -132,3 +132,11 @@ Deno.test("a restore reads no file of a backup through a link, though the backup
     await verifiedManifest(backup);
     assertEquals([await findDamagedKeyFile(backup), savedAuthorityKey(backup)], [undefined, "key"]);
   }));
+
+Deno.test("a key file that cannot even be looked up is only damaged, so the data can still be restored", () =>
+  inTempDir(async (dir) => {
+    await writeBackup(new Folder(dir));
+    // A power cut leaves such zeros. The lookup also fails in a folder that the user may not read.
+    await Deno.writeTextFile(`${dir}/keys.sha256`, "abc  ca/\0\0\0\n");
+    assertEquals(await findDamagedKeyFile(new Folder(dir)), "keys/ca/\0\0\0");
+  }));

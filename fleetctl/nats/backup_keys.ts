@@ -10,7 +10,7 @@ import { isFleetError } from "../../contracts/core/errors.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { MANIFEST_FILE } from "./backup.ts";
-import { isForeignPath } from "./backup_folder.ts";
+import { isForeignPath, requireOwnPath } from "./backup_folder.ts";
 import { AUTHORITY, ownFolder, readPlan } from "./control_files.ts";
 import { type Folder, makeFolder } from "./folder.ts";
 import { LOCK_FILE, lockFolder } from "./folder_change.ts";
@@ -143,11 +143,15 @@ export async function findDamagedKeyFile(backup: Folder): Promise<string | undef
   if (!sums) return existsSync(join(backup.path, KEYS_FOLDER)) ? SUMS_FILE : undefined;
   for (const [, sum, name = ""] of sums.matchAll(/^(\w+) {2}(.+)$/gm)) {
     const file = `${KEYS_FOLDER}/${name}`;
-    if (isForeignPath(backup, file)) return file;
-    const found = await Deno.readFile(join(backup.path, file)).then(checksum, () => undefined);
+    const found = await checksumOf(backup, file).catch(() => undefined);
     if (found !== sum) return file;
   }
   return undefined;
+}
+
+async function checksumOf(backup: Folder, name: string): Promise<string> {
+  requireOwnPath(backup, name);
+  return checksum(await Deno.readFile(join(backup.path, name)));
 }
 
 function checksum(bytes: Uint8Array): string {
