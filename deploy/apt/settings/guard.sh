@@ -64,7 +64,8 @@ attempt() {
 
 # If this fails, dpkg unpacks nothing.
 before_unpack() {
-  mkdir -p -- "$root$GUARD"
+  # The folder is also the lock, and whoever can open it can hold that.
+  install -d -m 700 -- "$root$GUARD"
   lock_and_read
   discard_set aborted
   adopt_unguarded_files

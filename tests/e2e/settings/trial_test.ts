@@ -63,6 +63,11 @@ test("settings that pass both checks stay, and the guard then leaves the boot al
   assertEquals([SERVICE_LINK, `${GUARD}/good`, `${GUARD}/reserve`].filter((path) => space.has(path)), []);
 });
 
+test("only root can open the guard's folder, which is its lock", async (space) => {
+  await installNetwork(space);
+  assertEquals((Deno.statSync(`${space.folder}/${GUARD}`).mode ?? 0) & 0o777, 0o700);
+});
+
 const FAULTS: [string, Boot, RegExp][] = [
   ["cuts the agent off", OFFLINE, /^the agent did not become ready: \[network\] no route to host$/],
   ["blocks only apt", { repositoryS: NEVER }, /repository: Failed to fetch http:\/\/apt.example\/InRelease$/],
