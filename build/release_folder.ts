@@ -219,17 +219,21 @@ async function copyRuntimes({ runtimePaths }: BuildRequest, { write }: ReleaseTo
   for (const [arch, source] of sources) await copyProgram(source, folder, join("runtime", arch, "deno"), write);
 }
 
-async function copyNatsServer({ warn, write }: ReleaseTools, folder: string): Promise<void> {
+export async function copyNatsServer(
+  { warn, write }: Pick<ReleaseTools, "warn" | "write">,
+  folder: string,
+): Promise<void> {
   const source = await findShippedServer();
   // A version manager's shim or another wrapper script would not work on a server.
   const arch = await elfArchitecture(source).catch(() => null);
   if (arch === null) return write(`nats-server is left out: ${source} is not a binary; set HARMONY_NATS_SERVER to one`);
   const path = join("runtime", arch, "nats-server");
-  await copyProgram(source, folder, path, write);
-  await Deno.writeTextFile(join(folder, `${path}.LICENSE`), await natsServerLicense());
   // A server for another architecture does not run here, and only the user can have chosen it.
-  if (arch !== Deno.build.arch) return;
-  const warning = shippedServerWarning(await natsServerVersion(source));
+  const version = arch === Deno.build.arch ? await natsServerVersion(source) : undefined;
+  await copyProgram(source, folder, path, (line) => write(version ? `${line} (version ${version})` : line));
+  await Deno.writeTextFile(join(folder, `${path}.LICENSE`), await natsServerLicense());
+  if (version === undefined) return;
+  const warning = shippedServerWarning(version);
   if (warning !== undefined) warn(warning);
 }
 
