@@ -43,7 +43,7 @@ import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFileWith } from "../../lib/durable/replace_file.ts";
 import { requireOwnPath } from "./backup_folder.ts";
 import type { Folder } from "./folder.ts";
-import { rehearse } from "./rehearsal.ts";
+import { findFormatProblem, rehearse } from "./rehearsal.ts";
 
 export const MANIFEST_FILE = "backup.json";
 
@@ -187,6 +187,16 @@ export async function restoreEffect(core: BusCore, folder: Folder, options: Rest
   const removal = `remove the containers that are newer than the backup from ${devices}`;
   const isDeleting = options.replace && existing.size > 0;
   return joined([isDeleting ? deletion : undefined, options.withIntents ? removal : undefined], ", and ");
+}
+
+/** Says why this server is too old to restore a backup. Undefined if it is not. */
+export async function whyServerIsTooOld(core: BusCore, folder: Folder): Promise<string | undefined> {
+  for (const { name, sha256 } of readManifest(folder)?.buckets ?? []) {
+    if (sha256 === undefined) continue;
+    const problem = await findFormatProblem(core, () => chunksOf(folder, name));
+    if (problem !== undefined) return problem;
+  }
+  return undefined;
 }
 
 /**

@@ -6,40 +6,65 @@
  *
  * @module
  */
-import { lstatSync } from "node:fs";
-import { join } from "node:path";
+import { lstatSync, statSync } from "node:fs";
+import { dirname, join } from "node:path";
 import type { ProcessLock } from "../../lib/durable/process_lock.ts";
 import { type Folder, makeFolder } from "./folder.ts";
 import { LOCK_FILE, lockFolder } from "./folder_change.ts";
 
 const GROUP_AND_OTHERS = 0o077;
+export const LINK_ADVICE = "if you trust what it leads to, copy the backup with 'cp -rL' and restore the copy";
 
 function entryAt(path: string) {
   return lstatSync(path, { throwIfNoEntry: false });
 }
 
-/** Whether a name leads out of the folder, through a link, or to a pipe or device. A missing file does not. */
-export function isForeignPath(folder: Folder, name: string): boolean {
-  let path = folder.path;
+/**
+ * Finds the part of a name that leads out of the folder, or is a link, a pipe or a device: `keys` for `keys/ca.pem` if
+ * `keys` is a link. Undefined if there is no such part, as for a missing file.
+ */
+export function findForeignPart(folder: Folder, name: string): string | undefined {
+  let walked = "";
   for (const part of name.split("/")) {
-    if (part === "..") return true;
-    path = join(path, part);
+    if (part === "..") return name;
+    walked = join(walked, part);
     let entry;
     try {
-      entry = entryAt(path);
+      entry = entryAt(join(folder.path, walked));
     } catch (error) {
       throw folder.unusableError(name, error);
     }
-    if (entry === undefined || entry.isFile()) return false;
-    if (!entry.isDirectory()) return true;
+    if (entry === undefined || entry.isFile()) return undefined;
+    if (!entry.isDirectory()) return walked;
   }
-  return false;
+  return undefined;
 }
 
-/** @throws {FleetError} if the name {@link isForeignPath} */
-export function requireOwnPath(folder: Folder, name: string): void {
-  if (!isForeignPath(folder, name)) return;
-  throw folder.unusableError(name, "it is a link or a special file, and a backup has only plain files and folders");
+export function isForeignPath(folder: Folder, name: string): boolean {
+  return findForeignPart(folder, name) !== undefined;
+}
+
+/** @throws {FleetError} if a file of a backup {@link isForeignPath} */
+export function requireOwnPath(backup: Folder, name: string): void {
+  if (isForeignPath(backup, name)) throw backup.unusableError(name, `it is a link or a special file; ${LINK_ADVICE}`);
+}
+
+/** @throws {FleetError} if the folder's path goes through a link whose target is missing, as on an unmounted disk */
+export function requireNoBrokenLink(folder: Folder): void {
+  for (let path = folder.path; path !== dirname(path); path = dirname(path)) {
+    if (!isBrokenLink(path)) continue;
+    const problem = `${path} is a link to ${Deno.readLinkSync(path)}, which does not exist`;
+    throw folder.unusableError("", `${problem}; create or mount that folder`);
+  }
+}
+
+function isBrokenLink(path: string): boolean {
+  try {
+    return entryAt(path) !== undefined && statSync(path, { throwIfNoEntry: false }) === undefined;
+  } catch {
+    // The backup itself reports any other fault of the path.
+    return false;
+  }
 }
 
 /** Locks a folder of backups. It replaces a lock file that another user has placed, or could open and hold. */

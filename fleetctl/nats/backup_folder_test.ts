@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertRejects } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { basename } from "node:path";
@@ -6,7 +6,7 @@ import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { inTempDir } from "../../testing/temp_files.ts";
 import { MANIFEST_FILE, verifiedManifest } from "./backup.ts";
 import { lockBackups } from "./backup_folder.ts";
-import { findDamagedKeyFile, savedAuthorityKey, saveKeys } from "./backup_keys.ts";
+import { findKeysProblem, savedAuthorityKey, saveKeys } from "./backup_keys.ts";
 import { rotateBackups, type Rotation } from "./backup_rotation.ts";
 import { Folder } from "./folder.ts";
 
@@ -120,17 +120,20 @@ Deno.test("a restore reads no file of a backup through a link, though the backup
       await Deno.remove(`${dir}/real/${name}`);
       await Deno.rename(`${dir}/moved`, `${dir}/real/${name}`);
     };
+    const namesLink = (name: string) => new RegExp(`(^|/named/)${name}(: it)? is a link .*'cp -rL'`);
     for (const name of [MANIFEST_FILE, ARCHIVE]) {
-      await whileLinked(name, () => assertRejects(() => verifiedManifest(backup), Error, `${name}: it is a link`));
-    }
-    for (const name of ["keys", "keys/ca", "keys/ca/key.pem"]) {
       await whileLinked(name, async () => {
-        assertEquals([await findDamagedKeyFile(backup), savedAuthorityKey(backup)], ["keys/ca/key.pem", null]);
+        assertMatch((await assertRejects(() => verifiedManifest(backup), Error)).message, namesLink(name));
       });
     }
-    await whileLinked("keys.sha256", async () => assertEquals(await findDamagedKeyFile(backup), "keys.sha256"));
+    for (const name of ["keys", "keys/ca", "keys/ca/key.pem", "keys.sha256"]) {
+      await whileLinked(name, async () => {
+        assertMatch(await findKeysProblem(backup) ?? "", namesLink(name));
+        assertEquals(savedAuthorityKey(backup), name === "keys.sha256" ? "key" : null);
+      });
+    }
     await verifiedManifest(backup);
-    assertEquals([await findDamagedKeyFile(backup), savedAuthorityKey(backup)], [undefined, "key"]);
+    assertEquals([await findKeysProblem(backup), savedAuthorityKey(backup)], [undefined, "key"]);
   }));
 
 Deno.test("a key file that cannot even be looked up is only damaged, so the data can still be restored", () =>
@@ -138,5 +141,5 @@ Deno.test("a key file that cannot even be looked up is only damaged, so the data
     await writeBackup(new Folder(dir));
     // A power cut leaves such zeros. The lookup also fails in a folder that the user may not read.
     await Deno.writeTextFile(`${dir}/keys.sha256`, "abc  ca/\0\0\0\n");
-    assertEquals(await findDamagedKeyFile(new Folder(dir)), "keys/ca/\0\0\0");
+    assert((await findKeysProblem(new Folder(dir)))?.startsWith("keys/ca/\0\0\0 is missing or damaged"));
   }));

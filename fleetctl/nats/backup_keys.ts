@@ -10,7 +10,7 @@ import { isFleetError } from "../../contracts/core/errors.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { MANIFEST_FILE } from "./backup.ts";
-import { isForeignPath, requireOwnPath } from "./backup_folder.ts";
+import { findForeignPart, isForeignPath, LINK_ADVICE } from "./backup_folder.ts";
 import { AUTHORITY, ownFolder, readPlan } from "./control_files.ts";
 import { type Folder, makeFolder } from "./folder.ts";
 import { LOCK_FILE, lockFolder } from "./folder_change.ts";
@@ -136,22 +136,31 @@ export async function saveKeys({ files }: Keys, backup: Folder): Promise<void> {
   backup.write(SUMS_FILE, sums.join(""));
 }
 
-/** Returns the first file of a backup's keys that is missing, unreadable, changed or a link, or undefined if there is none. */
-export async function findDamagedKeyFile(backup: Folder): Promise<string | undefined> {
-  if (isForeignPath(backup, SUMS_FILE)) return SUMS_FILE;
+/** Describes the first of a backup's key files that is missing, unreadable, changed or a link. Undefined if none is. */
+export async function findKeysProblem(backup: Folder): Promise<string | undefined> {
+  if (isForeignPath(backup, SUMS_FILE)) return linkProblem(SUMS_FILE);
   const sums = backup.read(SUMS_FILE);
-  if (!sums) return existsSync(join(backup.path, KEYS_FOLDER)) ? SUMS_FILE : undefined;
-  for (const [, sum, name = ""] of sums.matchAll(/^(\w+) {2}(.+)$/gm)) {
+  if (!sums) return existsSync(join(backup.path, KEYS_FOLDER)) ? damageProblem(SUMS_FILE) : undefined;
+  for (const [, sum = "", name = ""] of sums.matchAll(/^(\w+) {2}(.+)$/gm)) {
     const file = `${KEYS_FOLDER}/${name}`;
-    const found = await checksumOf(backup, file).catch(() => undefined);
-    if (found !== sum) return file;
+    const problem = await findFileProblem(backup, file, sum).catch(() => damageProblem(file));
+    if (problem !== undefined) return problem;
   }
   return undefined;
 }
 
-async function checksumOf(backup: Folder, name: string): Promise<string> {
-  requireOwnPath(backup, name);
-  return checksum(await Deno.readFile(join(backup.path, name)));
+async function findFileProblem(backup: Folder, name: string, sum: string): Promise<string | undefined> {
+  const foreign = findForeignPart(backup, name);
+  if (foreign !== undefined) return linkProblem(foreign);
+  return checksum(await Deno.readFile(join(backup.path, name))) === sum ? undefined : damageProblem(name);
+}
+
+function damageProblem(name: string): string {
+  return `${name} is missing or damaged, so this backup cannot set up a new server`;
+}
+
+function linkProblem(name: string): string {
+  return `${name} is a link or a special file, so this backup cannot set up a new server; ${LINK_ADVICE}`;
 }
 
 function checksum(bytes: Uint8Array): string {

@@ -11,7 +11,7 @@ import { streamName } from "../../contracts/subjects.ts";
 import { readStreamFacts } from "../../lib/bus/admin/stream_archive.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { isDataLostBetween, MANIFEST_FILE } from "./backup.ts";
-import { isForeignPath, lockBackups, requireOwnPath } from "./backup_folder.ts";
+import { isForeignPath, lockBackups } from "./backup_folder.ts";
 import { savedAuthorityKey } from "./backup_keys.ts";
 import { Folder } from "./folder.ts";
 import { serverName } from "./plan.ts";
@@ -99,7 +99,7 @@ export async function rotateBackups(
     await Deno.mkdir(folder.path, { mode: 0o700 }).catch((error) => Promise.reject(parent.unusableError(name, error)));
     await takeBackup(folder, async (bytes) => {
       await makeRoom(bytes);
-      requireOwnPath(parent, name);
+      if (isForeignPath(parent, name)) throw parent.unusableError(name, "it is a link or a special file");
     }).finally(removeUnfinished);
     const [previous] = superseded;
     if (previous !== undefined && isDataLostBetween(new Folder(join(parent.path, previous)), folder)) {

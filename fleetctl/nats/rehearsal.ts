@@ -181,13 +181,22 @@ async function tryStream(core: BusCore, stream: RestoredStream): Promise<void> {
 }
 
 async function requireKnownFormat(core: BusCore, { archive, bucket }: RestoredStream): Promise<void> {
+  const problem = archive && await findFormatProblem(core, archive);
+  if (problem !== undefined) throw new FleetError(`Cannot restore ${bucket}: ${problem}`, { code: "E_BUS_REJECTED" });
+}
+
+/** Says why this server is too old for an archive. Undefined if it knows the archive's format. */
+export async function findFormatProblem(
+  core: BusCore,
+  archive: () => AsyncIterable<Uint8Array>,
+): Promise<string | undefined> {
   const version = core.connection.info?.version ?? "";
-  if (archive === undefined || !/^2\.1[0-4]\./.test(version)) return;
+  if (!/^2\.1[0-4]\./.test(version)) return undefined;
   for await (const chunk of archive()) {
-    if (!new TextDecoder().decode(chunk.subarray(0, 64)).includes(NEWER_FORMAT)) return;
-    const problem = `the backup needs nats-server 2.15 or newer, and this server is ${version}`;
-    throw new FleetError(`Cannot restore ${bucket}: ${problem}`, { code: "E_BUS_REJECTED" });
+    if (!new TextDecoder().decode(chunk.subarray(0, 64)).includes(NEWER_FORMAT)) return undefined;
+    return `the backup needs nats-server 2.15 or newer, and this server is ${version}`;
   }
+  return undefined;
 }
 
 const archiveSubjects = (stream: unknown) => [api("RESTORE", stream), `$JS.SNAPSHOT.RESTORE.${stream}.trial`];

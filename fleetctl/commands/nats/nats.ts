@@ -36,8 +36,9 @@ import {
   restoreEffect,
   type RestoreOptions,
   STILL_CONNECTED,
+  whyServerIsTooOld,
 } from "../../nats/backup.ts";
-import { findDamagedKeyFile } from "../../nats/backup_keys.ts";
+import { findKeysProblem } from "../../nats/backup_keys.ts";
 import { expiryWarnings } from "../../nats/certificates.ts";
 import { type CheckedLogin, checkLogin, checkServer } from "../../nats/check_server.ts";
 import { CA_FILE, readPlan, savedSecrets, seedFile } from "../../nats/control_files.ts";
@@ -116,13 +117,13 @@ async function restoreCommand(
 ): Promise<void> {
   const warn = (text: string) => note(terminal, `warning: ${text}`);
   // This server has its own keys, so damaged keys must not keep it from getting its data back.
-  const damaged = await findDamagedKeyFile(folder);
-  if (damaged !== undefined) await warn(`${damaged} is missing or damaged, so this backup cannot set up a new server`);
+  const keysProblem = await findKeysProblem(folder);
+  if (keysProblem !== undefined) await warn(printable(keysProblem));
   if (options.dryRun || willAsk(options, terminal)) {
     const effect = await restoreEffect(core, folder, options);
     // A connected operator or other watcher blocks a restore. Check first, so that the user does not confirm in vain.
-    if (!options.dryRun) await requireNobodyWatching(core);
-    else if (await isAnybodyWatching(core)) await warn(`${STILL_CONNECTED}; stop them before you restore`);
+    if (options.dryRun) await warnOfObstacles(core, folder, warn);
+    else await requireNobodyWatching(core);
     const consequence = { action: `Restore ${folder.path}`, effect: effect ?? "delete nothing" };
     if (options.dryRun || effect !== undefined) await reviewConsequence(consequence, options, terminal);
     if (options.dryRun) return;
@@ -145,6 +146,15 @@ If you have restored the control plane's folder too, also repeat:
 ${LEFT_OUT} On a new server, put those back too.
 `);
 }
+
+/** Warns of what would make this server refuse an intact backup. */
+async function warnOfObstacles(core: BusCore, folder: Folder, warn: (text: string) => Promise<void>): Promise<void> {
+  if (await isAnybodyWatching(core)) await warn(`${STILL_CONNECTED}; stop them before you restore`);
+  const tooOld = await whyServerIsTooOld(core, folder);
+  if (tooOld !== undefined) await warn(`the restore would fail: ${printable(tooOld)}`);
+}
+
+const UPGRADE_GUIDE = "see docs/guides/upgrading.md#upgrade-nats-server";
 
 const CHECK_HELP = `
 Examples:
@@ -182,11 +192,15 @@ async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld):
   const bounds = options.timeout === undefined ? {} : { connectTimeoutMs: options.timeout * 1_000 };
   const timeoutMs = bounds.connectTimeoutMs ?? NATS_CONNECT_TIMEOUT_MS;
   let exitCode: ExitCode = EXIT.ok;
-  for (const url of options.server ? parseServers(options.server, "--server").servers : deviceUrls(plan)) {
-    let version: string | undefined;
+  const urls = options.server ? parseServers(options.server, "--server").servers : deviceUrls(plan);
+  const hasWebSocket = plan.websocketPort !== undefined || urls.some(isWebSocketUrl);
+  // Several addresses may lead to one server.
+  const seenServerIds = new Set<string>();
+  for (const url of urls) {
+    let server: { readonly server_id: string; readonly version: string } | undefined;
     const connect = async (login: CheckedLogin) => {
       const bus = await connectBus({ servers: [url], name: "fleetctl nats check", ...login, tls, bounds });
-      version = bus.core.connection.info?.version;
+      server = bus.core.connection.info;
       return bus;
     };
     const check = isWebSocketUrl(url) ? checkLogin : checkServer;
@@ -202,9 +216,11 @@ async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld):
     for (const line of lines.length === 0 ? ["no differences"] : lines) {
       await terminal.out(`${url}: ${printable(line)}\n`);
     }
-    const hasWebSocket = plan.websocketPort !== undefined || isWebSocketUrl(url);
-    const unpatched = version === undefined ? undefined : unpatchedWarning(version, hasWebSocket);
-    if (unpatched !== undefined) await note(terminal, `${url}: warning: ${printable(unpatched)}`);
+    if (server !== undefined && !seenServerIds.has(server.server_id)) {
+      seenServerIds.add(server.server_id);
+      const unpatched = unpatchedWarning(server.version, hasWebSocket);
+      if (unpatched !== undefined) await note(terminal, `${url}: warning: ${printable(unpatched)}; ${UPGRADE_GUIDE}`);
+    }
     // The certificate is checked even after a failed login, because its expiry may be the cause.
     const endMs = await withDeadline(timeoutMs, "read the certificate", (signal) => certificateExpiryMs(url, signal))
       .catch(() => undefined);

@@ -13,6 +13,7 @@ import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { printable } from "../../../lib/printable.ts";
 import { type ConnectionSettings, secretFileOf } from "../../connection/settings.ts";
 import { backUp, verifiedManifest } from "../../nats/backup.ts";
+import { requireNoBrokenLink } from "../../nats/backup_folder.ts";
 import { type Keys, overheadBytes, readKeys, saveKeys } from "../../nats/backup_keys.ts";
 import { bytesReservedOn, rotateBackups } from "../../nats/backup_rotation.ts";
 import { Folder } from "../../nats/folder.ts";
@@ -83,6 +84,7 @@ async function backupCommand(
   { dir, folder, keep }: BackupOptions,
   { signal, terminal }: FleetctlWorld,
 ): Promise<void> {
+  requireNoBrokenLink(folder);
   const keys = await readKeys(dir, { servers: settings.servers, secretFile: secretFileOf(settings.auth) }, signal);
   const takeBackup = async (target: Folder, beforeWrite = (_bytes: number) => Promise.resolve()) => {
     await backUp(core, target, {

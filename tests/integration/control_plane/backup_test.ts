@@ -109,6 +109,18 @@ Deno.test("a damaged backup changes nothing, and an unfinished restore cannot be
   await fails(`${nats} backup ${folder}2`, 4, "has not finished");
 });
 
+Deno.test("a backup into a link whose target is missing names both", async () => {
+  await using plane = await startControlPlane();
+  const [link, target] = [`${plane.dir}/link`, `${plane.dir}/unmounted`];
+  await Deno.symlink(target, link);
+  for (const words of [link, `${link}/below`, `${link} --keep 1`]) {
+    await fails(`${asAdmin(plane)} nats backup ${words}`, 2, `${link} is a link to ${target}, which does not exist`);
+  }
+  await Deno.mkdir(target);
+  await fill(plane);
+  await succeeds(`${asAdmin(plane)} nats backup ${link}/below`);
+});
+
 const namesIn = (path: string) => Array.from(Deno.readDirSync(path), ({ name }) => name).sort();
 
 Deno.test("a backup has the keys for its owner alone, or says that they are missing", async () => {

@@ -156,6 +156,8 @@ Deno.test("nats check warns of an unpatched server and of its WebSocket port, an
         [code, ...said.map((text) => err.includes(text))],
         [0, isUnpatched, isUnpatched && "websocketPort" in ports],
       );
+      const warnings = err.match(/is unpatched.*; see docs\/guides\/upgrading\.md#upgrade-nats-server$/gm) ?? [];
+      assertEquals(warnings.length, isUnpatched ? 1 : 0, err);
     }
   }
 });

@@ -6,7 +6,8 @@ import { AdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { connectBus } from "../../../lib/bus/client/connect.ts";
 import { bytes } from "../../../testing/bytes.ts";
 import { fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
-import { startShippedServer } from "../../../testing/servers/nats/nats_server.ts";
+import { findOldestServer } from "../../../testing/servers/nats/find_nats_server.ts";
+import { startNatsServer, startShippedServer } from "../../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 
 interface Saved {
@@ -126,4 +127,37 @@ Deno.test("a restore that this server or login cannot finish deletes nothing", a
     await succeeds(`${nats("narrow")} resume`);
     assertEquals([await streams(), await plans.get("since")], [before, null]);
   });
+});
+
+const oldest = await findOldestServer();
+
+Deno.test({
+  name: `a dry run warns if the server is too old for the backup${oldest ? "" : " (skipped: needs nats-server 2.10)"}`,
+  ignore: oldest === null,
+  async fn() {
+    await using temporary = await tempFolder();
+    await using stack = new AsyncDisposableStack();
+    const server = await startNatsServer({ program: oldest ?? "" });
+    stack.defer(() => server.stop());
+    const bus = new AdminBus(await connectBus({ servers: [server.url], name: "test", auth: { kind: "none" } }));
+    stack.defer(() => bus.close());
+    await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
+    const [nats, folder] = [`--server ${server.url} nats`, `${temporary.dir}/backup`];
+    await succeeds(`${nats} backup ${folder}`);
+    const restore = `${nats} restore ${folder} --replace`;
+    const own = await fleetctl(`${restore} --dry-run`);
+    assertEquals([own.code, own.err.includes("warning")], [0, false], own.err);
+
+    const newer = bytes("\0\0\0\0NATSARC1");
+    const backup = JSON.parse(await Deno.readTextFile(`${folder}/backup.json`));
+    const plans = backup.buckets.find(({ name }: Saved) => name === BUCKETS.taskPlan);
+    plans.sha256 = createHash("sha256").update(newer).digest("hex");
+    await Deno.writeFile(`${folder}/${BUCKETS.taskPlan}.tar.s2`, newer);
+    await Deno.writeTextFile(`${folder}/backup.json`, JSON.stringify(backup));
+    const problem = "the backup needs nats-server 2.15 or newer, and this server is 2.10.";
+    const { code, err } = await fleetctl(`${restore} --dry-run`);
+    assertStringIncludes(err, `warning: the restore would fail: ${problem}`);
+    assertEquals(code, 0);
+    await fails(restore, 1, problem);
+  },
 });
