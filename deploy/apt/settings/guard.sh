@@ -62,6 +62,11 @@ attempt() {
   set -e
 }
 
+never_fail() {
+  attempt "$@"
+  [ "$attempt_code" = 0 ] || warn "$1 failed"
+}
+
 # If this fails, dpkg unpacks nothing.
 before_unpack() {
   # The folder is also the lock, and whoever can open it can hold that.
@@ -143,17 +148,12 @@ retry() {
   fire Configured
 }
 
-# A half-configured package would fail every system upgrade, and keep the device from rebooting.
-never_fail() {
-  attempt "$@"
-  [ "$attempt_code" = 0 ] || warn "$1 failed"
-}
-
 work=$(mktemp -d)
 trap 'rm -rf -- "$work"' EXIT
 # apt fetches the index as another user.
 chmod 711 "$work"
 
+# Only the preinst may fail. A half-configured package would fail every system upgrade, and keep the device from rebooting.
 case ${DPKG_MAINTSCRIPT_NAME:-guard}:${1:-} in
   preinst:install | preinst:upgrade) before_unpack ;;
   postrm:abort-install | postrm:abort-upgrade) never_fail after_aborted_unpack ;;

@@ -267,10 +267,12 @@ test("settings that a failed task has only unpacked get their trial, and a late 
   assertEquals([space.state, space.has(`${CONFIG}/support.json`)], ["rejected", false]);
 });
 
-test("a rollback works on a full disk", async (space) => {
+test("a rollback works on a full disk, and gives back no withdrawn exec there either", async (space) => {
+  space.write({ [`${CONFIG}/support.json`]: '{ "exec": true }', "settings/grants": "--no-exec" });
   await installNetwork(space);
   space.fake("bin/cp");
   await assertBoot(space, { ...OFFLINE, isDiskFull: true }, "reboots: restored, own");
+  assert(!space.has(`${CONFIG}/support.json`));
 });
 
 test("root's install by hand ends a trial, and a removal after a rollback keeps the device's files", async (space) => {

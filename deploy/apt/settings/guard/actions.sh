@@ -1,10 +1,10 @@
 # The actions of the table in states.sh. Each fires one event, unless its state is final for this boot.
 
-# The lab lowers these two. Both count from the start of the guard's service, which is among the first units of a boot.
-# How long either set of files has to pass both checks, in seconds.
+# How long either set of files has to pass both checks, in seconds. The time counts from the start of the guard's service,
+# which is among the first units of a boot. The lab lowers it.
 TRIAL_SECONDS=${TRIAL_SECONDS:-600}
 # Good files that pass this soon leave little time in which an outage could have ended.
-QUICK_SECONDS=${QUICK_SECONDS:-120}
+QUICK_SECONDS=120
 # Settings that take the device down must not do so forever.
 BOOTS_MAX=3
 # The good files may be for a network that is gone, so the new ones get further tries. Each costs two reboots.
@@ -36,12 +36,13 @@ watch() {
   let_boot_continue
 }
 
-# A file of the settings may lie on any file system, and so may dpkg's database.
-await_mounts() { await "$MOUNTS_SECONDS" are_mounts_settled; }
+# A file of the settings may lie on any file system, and so may dpkg's database and a hold. A device without a hardware
+# clock does not know the date yet when the guard starts.
+await_early_boot() { await "$EARLY_BOOT_SECONDS" are_mounts_and_clock_settled; }
 
 # dpkg did not configure the package, because the power failed or another package did.
 inspect_unpack() {
-  await_mounts
+  await_early_boot
   # shellcheck disable=SC2016 # dpkg's own variables
   unpacked=$(query_dpkg --show --showformat='${db:Status-Status} ${Version}' "$NAME") || :
   case ${unpacked% *} in '' | not-installed | config-files | half-installed) unpacked=none ;; esac
@@ -105,7 +106,7 @@ try_repository() {
 
 save_new() {
   unlocked await_idle
-  await_mounts
+  await_early_boot
   # Without the new files, the version cannot be tried again. The device must get its good files all the same.
   attempt save_new_files
   [ "$attempt_code" = 0 ] || discard_set new
@@ -113,14 +114,14 @@ save_new() {
 }
 
 restore_good() {
-  await_mounts
+  await_early_boot
   switch_to_good
   undone_at=$(date +%s)
   fire Switched
 }
 
 apply_new() {
-  await_mounts
+  await_early_boot
   switch_to_new
   boots=0
   fire Switched
@@ -159,6 +160,7 @@ check_apt() {
 keeping_cause() { ("$@"); }
 
 await_nats() {
+  await_early_boot
   # The clock was ahead at the rollback.
   if [ "$undone_at" -gt "$(date +%s)" ]; then
     undone_at=$(date +%s)
@@ -183,11 +185,7 @@ await_nats_or_first_try() {
 }
 
 # is_try_due SECONDS: whether the new files have been undone for so long, and may be tried now.
-is_try_due() {
-  has_set new && [ "$(date +%s)" -ge "$((undone_at + $1))" ] || return 1
-  await_mounts
-  ! is_on_hold
-}
+is_try_due() { has_set new && [ "$(date +%s)" -ge "$((undone_at + $1))" ] && ! is_on_hold; }
 
 begin_own_try() {
   unlocked await_idle

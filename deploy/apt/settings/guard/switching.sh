@@ -64,9 +64,11 @@ switch_to_new() {
 
 switch_to_good() {
   release_reserve
-  keep_withdrawn_support
-  keep_emptied_keys
-  keep_debian_13
+  # No failure of these steps may keep the good files from the device.
+  attempt keep_withdrawn_support
+  [ "$attempt_code" = 0 ] || delete_file "$root$GUARD/good/files$SUPPORT_FILE" || :
+  never_fail keep_emptied_keys
+  never_fail keep_debian_13
   restore_set good
 }
 

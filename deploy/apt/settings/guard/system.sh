@@ -7,7 +7,7 @@ HOLD_FILE=$STATE/updater/hold.json
 
 POLL_SECONDS=2
 # systemd gives up on a missing disk after 90 seconds.
-MOUNTS_SECONDS=120
+EARLY_BOOT_SECONDS=120
 # The updater's own limit for a run of dpkg.
 DPKG_SECONDS=10800
 # Longer than an agent upgrade that makes progress. The updater completes or undoes an interrupted one after the reboot.
@@ -87,7 +87,12 @@ await() {
   retry_until "$await_end" "$POLL_SECONDS" "$@" || warn "going on, although $1 is still false"
 }
 
-are_mounts_settled() { [ -z "$(property local-fs.target Job)" ]; }
+# None of these units waits for sysinit.target, which the guard may be holding up.
+are_mounts_and_clock_settled() {
+  [ -z "$(systemctl show --property Job --value local-fs.target systemd-timesyncd.service fake-hwclock.service \
+    fake-hwclock-load.service)" ]
+}
+
 is_in_emergency_mode() { [ "$(property emergency.target ActiveState)" = active ]; }
 
 # F_GETLK takes no lock. Of its structure, only the first field has the same place on every architecture.
