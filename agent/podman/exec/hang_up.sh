@@ -21,11 +21,11 @@ GIVE_UP_S=600
 # A loop may start its next command before it is stopped again, above all on a single core. Once so many rounds have found
 # new leaves, the parents lose the right to fork, if the image has prlimit.
 FORKING_ROUNDS_MAX=10
-# Once so many rounds have found new leaves, the loop is left stopped for good.
+# Once so many rounds have found new leaves, the loop is left running. To kill it would orphan its child.
 ROUNDS_MAX=40
 
 # The bits of signals in the masks of /proc/PID/stat.
-SIGHUP=1 SIGINT=2 SIGQUIT=4 SIGPIPE=4096 SIGTERM=16384
+SIGHUP=1 SIGINT=2 SIGQUIT=4 SIGPIPE=4096 SIGTERM=16384 SIGCHLD=65536
 # A script starts its background jobs with these signals ignored.
 BACKGROUND=$((SIGINT | SIGQUIT))
 
@@ -68,6 +68,14 @@ is_detached() {
   [ $((ignored & SIGHUP)) != 0 ] && read_process $parent && [ $((ignored & SIGHUP)) = 0 ]
 }
 
+# Whether a process is a background job whose shell has turned into another program, as in `JOB & exec psql`. That program
+# will never reap it, so process 1 adopts it in any case, and should not find it ended by a signal.
+is_abandoned() {
+  [ "/proc/$1/fd/0" -ef /dev/null ] || [ -f "/proc/$1/fd/0" ] || return
+  read_process $1 && [ $((ignored & BACKGROUND)) = $BACKGROUND ] || return
+  read_process $parent && [ $((ignored & BACKGROUND)) != $BACKGROUND ] && [ $((caught & SIGCHLD)) = 0 ]
+}
+
 # feeds PARENT CHILD: whether the parent writes to the child, and would exit without reaping it if the pipe broke. Such a
 # child is left to finish, unless its parent passes on input that may be cut.
 feeds() {
@@ -89,7 +97,7 @@ feeds() {
 #   zombies     the dead children
 freeze() {
   read_process $root && [ "$parent" = 0 ] && [ "$state" != Z ] || return
-  unreaped=$zombies level=$root
+  unreaped=$zombies previous=$tree level=$root
   tree='' parents='' zombies='' job_owners=''
   while [ -n "$level" ]; do
     kill -s STOP $level
@@ -102,7 +110,7 @@ freeze() {
       if [ "$state" = Z ]; then
         zombies="$zombies $pid"
         [ $age -ge $REAP_WITHIN_S ] && has "$unreaped" $pid && continue
-      elif is_detached $pid; then
+      elif is_detached $pid || is_abandoned $pid; then
         continue
       elif ! feeds $owner $pid; then
         level="$level $pid"
@@ -110,6 +118,11 @@ freeze() {
       parents="$parents $owner"
     done
   done
+  # A process whose parent has exited is no longer in the tree, and no later round would let it run.
+  for pid in $previous; do
+    has "$tree" $pid || kill -s CONT $pid
+  done
+  return 0
 }
 
 # Whether SIGINT makes a parent reap its children before it does anything else. A script of dash or ash then ends
@@ -168,7 +181,7 @@ run_rounds() {
       release_leaves
       pause
     elif [ $rounds -ge $ROUNDS_MAX ]; then
-      exit 0
+      break
     else
       reap || pause
     fi
@@ -176,7 +189,6 @@ run_rounds() {
     age=$((now - start))
     freeze || break
   done
-  kill -s CONT $tree
   exit 0
 }
 
@@ -190,7 +202,9 @@ hold_inputs() {
   hold_inputs "$@"
 }
 
-age=0 rounds=0 zombies='' signalled=''
+age=0 rounds=0 tree='' zombies='' signalled=''
+trap 'kill -s CONT $tree' EXIT
+trap exit HUP INT TERM
 read_clock
 start=$now
 find_root "$1" && freeze && hold_inputs $tree
