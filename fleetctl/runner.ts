@@ -90,7 +90,8 @@ export function requireActiveStore({ activeStore = {}, isStoreUnused }: FleetAcc
 
 export class CommandRunner {
   readonly world: FleetctlWorld;
-  readonly #flags: () => ConnectionFlags;
+  /** Reads the connection options of the command line. */
+  readonly flags: () => ConnectionFlags;
   readonly #recorders: DeviceRecorder[] = [];
   #isInterruptDeferred = false;
   exitCode: ExitCode = EXIT.ok;
@@ -101,12 +102,12 @@ export class CommandRunner {
 
   constructor(world: FleetctlWorld, flags: () => ConnectionFlags) {
     this.world = world;
-    this.#flags = flags;
+    this.flags = flags;
   }
 
   /** Returns a runner with the same connection options, and with parts of its {@link FleetctlWorld} replaced. */
   with(changes: Partial<FleetctlWorld>): CommandRunner {
-    return new CommandRunner({ ...this.world, ...changes }, this.#flags);
+    return new CommandRunner({ ...this.world, ...changes }, this.flags);
   }
 
   /** Runs a command that does not need NATS. */
@@ -126,7 +127,7 @@ export class CommandRunner {
   /** Runs a command with a plain NATS connection. This works even if the fleet's buckets do not exist yet. */
   runOnServer(command: (core: BusCore, settings: ConnectionSettings) => Promise<void>): Promise<void> {
     return this.runInterruptibly(async () => {
-      this.settings = await this.world.resolveConnection(this.#flags());
+      this.settings = await this.world.resolveConnection(this.flags());
       const bus = await openBus(this.settings);
       try {
         if (bus.loginInClear) await note(this.world.terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
@@ -192,7 +193,7 @@ export class CommandRunner {
 
   async #withFleet(command: (context: CommandContext) => Promise<ExitCode>): Promise<void> {
     const { terminal, signal } = this.world;
-    const settings = this.settings = await this.runInterruptibly(() => this.world.resolveConnection(this.#flags()));
+    const settings = this.settings = await this.runInterruptibly(() => this.world.resolveConnection(this.flags()));
     const malformed = new Map<string, string>();
     const onMalformed: OnMalformed = (kind, name, problem) => malformed.set(qualifiedName(kind, name), problem);
     const connect = () => this.runInterruptibly(() => this.world.openFleet(settings, onMalformed));

@@ -73,8 +73,7 @@ export class SupportService {
     const allowed = await readPermissions(this.#options.root);
     for (const [stream, request] of this.#requests) {
       const refusal = supportRefusal(allowed, request);
-      // A command that is under way is cut off, which its client must not mistake for a refusal to start it.
-      if (refusal !== null) stream.close(request.exec === undefined ? "NotAllowed" : "Interrupted", refusal);
+      if (refusal !== null) stream.close("NotAllowed", refusal, { underWay: true });
     }
     return allowed;
   }

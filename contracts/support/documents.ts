@@ -63,6 +63,7 @@ export const commandExit = object({ code: integer(0, 255) });
 export const streamEnding = object({
   reason: oneOfOr(["Closed", "NotAllowed", "NotFound", "Busy", "Interrupted", "Failed"], "Failed"),
   message: detail,
+  underWay: described("Whether 'NotAllowed' ends a request that the device had accepted.", optional(flag)),
 });
 export type StreamEnding = Decoded<typeof streamEnding>;
 

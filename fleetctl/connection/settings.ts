@@ -186,11 +186,7 @@ export function connectionSettings(
 ): ConnectionSettings {
   return defined({
     ...serversOf(flags, environment, config),
-    auth: authOf([
-      (field) => ({ name: LOGIN_NAMES[field].option, value: flags[field] }),
-      (field) => ({ name: LOGIN_NAMES[field].variable, value: environment(LOGIN_NAMES[field].variable) }),
-      (field) => ({ name: field, value: config?.[field] }),
-    ]),
+    auth: authOf(loginSources(flags, environment, config)),
     caFile: flags.caFile ?? (environment("FLEETCTL_CA_FILE") || config?.caFile),
     timeoutMs: flags.timeoutSeconds === undefined ? NATS_CONNECT_TIMEOUT_MS : flags.timeoutSeconds * 1_000,
   });
@@ -234,6 +230,38 @@ function serverUrl(server: string, from: string): string {
  * source calls the setting, such as `--user` or `FLEETCTL_USER`.
  */
 type LoginSource = (field: keyof typeof LOGIN_NAMES) => { name: string; value: string | undefined };
+
+/** The sources of a login, in their order of precedence. */
+function loginSources(
+  flags: ConnectionFlags,
+  environment: Environment,
+  config: ConnectionConfig | null,
+): LoginSource[] {
+  return [
+    (field) => ({ name: LOGIN_NAMES[field].option, value: flags[field] }),
+    (field) => ({ name: LOGIN_NAMES[field].variable, value: environment(LOGIN_NAMES[field].variable) }),
+    (field) => ({ name: field, value: config?.[field] }),
+  ];
+}
+
+/**
+ * Finds out whose password the login has. A user in a weaker source than the password's does not count, because it
+ * comes with a password of its own. Returns null for a login without a password.
+ */
+export async function passwordOwner(
+  flags: ConnectionFlags,
+  environment: Environment,
+): Promise<{ readonly user: string | undefined } | null> {
+  const file = configFileOf(flags, environment);
+  const config = file === undefined ? null : await loadConfig(file);
+  let user: string | undefined;
+  for (const source of loginSources(flags, environment, config)) {
+    user ??= source("user").value || undefined;
+    if (source("passwordFile").value) return { user };
+    if (SECRET_FIELDS.some((field) => source(field).value)) return null;
+  }
+  return null;
+}
 
 /**
  * Chooses the login. The first source that has a secret decides the login method. The user name may come from any

@@ -6,6 +6,7 @@ import {
   type ConnectionConfig,
   type ConnectionFlags,
   connectionSettings,
+  passwordOwner,
   resolveConnection,
 } from "./settings.ts";
 
@@ -104,4 +105,21 @@ Deno.test("resolveConnection() uses the administrator's file only without any se
     assertEquals((await resolved()).unusedConfig, `${dir}/admins/NAME/fleetctl.json`);
     await addAdmin("admin");
     assertEquals((await resolved()).servers, ["tls://admin"]);
+  }));
+
+Deno.test("a password belongs to the user of its own source, or of a stronger one", () =>
+  inTempDir(async (dir) => {
+    const configFile = `${dir}/fleetctl.json`;
+    const owner = async (config: object, flags: Partial<ConnectionFlags>, environment: Record<string, string> = {}) => {
+      await Deno.writeTextFile(configFile, JSON.stringify(config));
+      return await passwordOwner({ servers: [], configFile, ...flags }, (name) => environment[name]);
+    };
+    const admin = { user: "admin", passwordFile: "p" };
+    assertEquals(await owner(admin, {}), { user: "admin" });
+    assertEquals(await owner(admin, { user: "other" }), { user: "other" });
+    assertEquals(await owner({ passwordFile: "p" }, {}), { user: undefined });
+    assertEquals(await owner(admin, {}, { FLEETCTL_PASSWORD_FILE: "q" }), { user: undefined });
+    assertEquals(await owner({}, { passwordFile: "q" }, { FLEETCTL_USER: "admin" }), { user: undefined });
+    assertEquals(await owner(admin, { tokenFile: "t" }), null);
+    assertEquals(await owner({}, {}), null);
   }));

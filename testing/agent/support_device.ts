@@ -117,7 +117,6 @@ export async function startSupportDevice(
     connect,
     /** The link of both the device and `fleetctl`. */
     link,
-    passwordFile,
     service,
     stopAgent,
     writePermissions: (text: string) => Deno.writeTextFile(root + PERMISSIONS_FILE, text, { mode: 0o644 }),

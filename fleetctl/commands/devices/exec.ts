@@ -9,7 +9,7 @@ import { defined } from "../../../contracts/core/defined.ts";
 import { type ExecRequest, remoteCommand } from "../../../contracts/support/documents.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { decodeArgument, parseResourceName } from "../../arguments.ts";
-import type { Environment } from "../../connection/settings.ts";
+import { passwordOwner } from "../../connection/settings.ts";
 import type { ExitCode } from "../../errors.ts";
 import { processStdio } from "../../render/raw_stdio.ts";
 import { note } from "../../render/terminal.ts";
@@ -20,8 +20,8 @@ import { runSupportSession } from "./support_session.ts";
 
 const HELP = `
 Root on the device must first allow this, with 'install.sh --allow-exec'. fleetctl exits with
-the command's exit code, or with 5 if the command was cut off. The --user of a NATS
-login goes before 'exec'.
+the command's exit code, or with 5 if the command was cut off. If --user can name the
+NATS login, it does; -u always names the user in the container.
 
 Examples:
   fleetctl exec device-1 web/nginx -- nginx -T  run one command
@@ -52,9 +52,9 @@ export function addExec(root: RootCommand, runner: CommandRunner): void {
     .option("-u, --user <user>", "run it as this name or number, with an optional :GROUP")
     .addHelpText("after", HELP)
     .action(async (deviceId: string, target: Container, words: string[], flags: ExecFlags) => {
-      const { environment, signal, stdio = processStdio, terminal } = runner.world;
+      const { signal, stdio = processStdio, terminal } = runner.world;
       const command = parseCommand(root, words);
-      const userText = flags.user ?? takeUserFromLogin(root, environment);
+      const userText = flags.user ?? await takeUserFromLogin(root, runner);
       const user = userText === undefined ? undefined : decodeArgument(root, () => containerUser(userText, "--user"));
       const { stdin = false, tty = false } = flags;
       // A terminal would echo and alter piped input, and would not pass on its end.
@@ -73,19 +73,23 @@ export function addExec(root: RootCommand, runner: CommandRunner): void {
 
 /**
  * Returns the value of a `--user` after `exec`, which Commander has taken for the connection option of that name. It
- * stays the login's if `--password-file` follows `exec` too, or if the password would otherwise have no user.
+ * stays the login's wherever it can be one: if the password has no other user, or belongs to that very user.
  */
-function takeUserFromLogin(root: RootCommand, environment: Environment): string | undefined {
+async function takeUserFromLogin(root: RootCommand, runner: CommandRunner): Promise<string | undefined> {
+  const { environment, terminal } = runner.world;
   const { rawArgs = [] } = root;
   const before = rawArgs.slice(0, rawArgs.indexOf("exec"));
-  const after = rawArgs.slice(before.length, rawArgs.indexOf("--"));
-  const user = optionValue(after, "--user");
-  if (user === undefined || optionValue(after, "--password-file") !== undefined) return undefined;
-  const login = optionValue(before, "--user");
-  const hasPassword = Boolean(root.opts().passwordFile ?? environment("FLEETCTL_PASSWORD_FILE"));
-  if (hasPassword && !login && !environment("FLEETCTL_USER")) return undefined;
-  root.setOptionValue("user", login);
-  return user;
+  const user = optionValue(rawArgs.slice(before.length, rawArgs.indexOf("--")), "--user");
+  if (user === undefined) return undefined;
+  root.setOptionValue("user", optionValue(before, "--user"));
+  const owner = await passwordOwner(runner.flags(), environment);
+  const isLogin = owner !== null && (owner.user === undefined || owner.user === user);
+  if (!isLogin) return user;
+  root.setOptionValue("user", user);
+  if (owner.user === user) {
+    await note(terminal, `warning: --user ${user} names your NATS login; for the container's user, write -u ${user}`);
+  }
+  return undefined;
 }
 
 /** The last value that some words of a command line give to a long option. */

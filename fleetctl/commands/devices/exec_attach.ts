@@ -70,7 +70,9 @@ export async function attach(
     await untilAborted(receiving, failure.signal);
     return await receiving;
   } catch (error) {
-    const isCut = error instanceof StreamEnded && (error.reason === "Interrupted" || error.reason === "Closed");
+    if (!(error instanceof StreamEnded)) throw error;
+    if (error.underWay) throw new FleetError(cutOff(error.message), { code: "E_SUPPORT_OFF" });
+    const isCut = error.reason === "Interrupted" || error.reason === "Closed";
     throw isCut ? new FleetError(cutOff(error.message), { code: "E_DEVICE_OFFLINE" }) : error;
   }
 }

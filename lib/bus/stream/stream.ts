@@ -22,12 +22,16 @@ import { StreamMachine } from "./stream_machine.ts";
 /** Why a stream has ended. The stream's methods throw it from then on. */
 export class StreamEnded extends FleetError {
   readonly reason: StreamEnding["reason"];
+  readonly underWay: StreamEnding["underWay"];
 
-  constructor(reason: StreamEnding["reason"], message: string) {
+  constructor(reason: StreamEnding["reason"], message: string, { underWay }: EndingDetails = {}) {
     super(bounded(message), { code: "E_STREAM_ENDED", failureClass: "environment" });
     this.reason = reason;
+    this.underWay = underWay;
   }
 }
+
+type EndingDetails = Pick<StreamEnding, "underWay">;
 
 export class Stream implements Disposable {
   readonly #machine: StreamMachine;
@@ -93,9 +97,9 @@ export class Stream implements Disposable {
   }
 
   /** Ends the stream at once, and tells the peer why. Unread messages are lost. Only the first call has an effect. */
-  close(reason: StreamEnding["reason"], message: string): void {
-    const ending = new StreamEnded(reason, message);
-    this.#send(this.#machine.frame("close", encodeBody({ reason, message: ending.message })));
+  close(reason: StreamEnding["reason"], message: string, details: EndingDetails = {}): void {
+    const ending = new StreamEnded(reason, message, details);
+    this.#send(this.#machine.frame("close", encodeBody({ reason, message: ending.message, ...details })));
     this.#end(ending);
   }
 
@@ -153,8 +157,8 @@ export function refusalFrame(refusal: StreamEnding): Uint8Array {
 /** Reads the reason in a `close` frame. */
 export function endingOf({ body }: Frame): StreamEnded {
   try {
-    const { message, reason } = decodeBody(streamEnding, body);
-    return new StreamEnded(reason, message);
+    const { message, reason, ...details } = decodeBody(streamEnding, body);
+    return new StreamEnded(reason, message, details);
   } catch (error) {
     return new StreamEnded("Failed", errorText(error));
   }

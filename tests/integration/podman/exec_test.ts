@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { assert, assertEquals, assertMatch } from "@std/assert";
 import { PodmanOutput } from "../../../agent/logs/container_output.ts";
 import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
+import hangUp from "../../../agent/podman/exec/hang_up.sh" with { type: "text" };
 import { PodmanExec } from "../../../agent/podman/exec/podman_exec.ts";
 import { labelsOf } from "../../../agent/workloads/container_labels.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
@@ -30,7 +31,7 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
   const commands = new PodmanExec(socket);
   const engine = new PodmanEngine(socket, { commands });
   const own = new PodmanOutput({ socket, deviceId: "d", fileSystem: osFileSystem });
-  const { fleetctl, passwordFile, service, stopAgent, writePermissions } = await startSupportDevice(stack, {
+  const { fleetctl, service, stopAgent, writePermissions } = await startSupportDevice(stack, {
     own,
     exec: commands,
   });
@@ -41,8 +42,8 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     const { exited, stdio, terminal } = start(...args);
     return { code: await exited, out: String(stdio.stdout.bytes), err: stdio.stderr.bytes + terminal.stderr };
   };
-  const untilOutput = async (script: string, isStalled = false) => {
-    const running = start(script);
+  const untilOutput = async (script: string, isStalled = false, flags: string[] = []) => {
+    const running = start(script, flags);
     running.stdio.stdout.isStalled = isStalled;
     await waitUntil("output", () => running.stdio.stdout.bytes.length > 0);
     return running;
@@ -106,7 +107,9 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     for (const flags of [["--user", "7:8"], ["--user=7:8"], ["-u", "7:8"]]) {
       assertEquals(await run(identity, flags), { code: 0, out: "7:8\n", err: "" });
     }
-    assertEquals((await run(identity, ["--user", "admin", "--password-file", passwordFile])).out, "0:0\n");
+    const asLogin = await run(identity, ["--user", "admin"]);
+    assertEquals(asLogin.out, "0:0\n");
+    assertMatch(asLogin.err, /--user admin names your NATS login/);
     assertMatch((await run("true", ["--user", "missing"])).err, /unable to find user missing/);
   });
   for (
@@ -131,7 +134,7 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     await writePermissions("{}");
     await service.enforcePermissions();
     await writePermissions('{"exec": true}');
-    assertEquals(await exited, 5);
+    assertEquals(await exited, 6);
     assertMatch(terminal.stderr, /was cut off: the device does not allow it/);
     await untilOnlyLeft();
     await assertNotCommitted();
@@ -147,6 +150,26 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     await running.exited;
     await untilOnlyLeft("701", "702", "703");
     assertEquals((await sleeps()).sort(), ["701", "702", "703"]);
+  });
+  await t.step("does not signal a job that its parent would never reap", async () => {
+    const running = await untilOutput("/bin/sleep 704 & echo started; exec /bin/sleep 778");
+    const has = async (command: string) => (await leftovers()).some((line) => line.endsWith(` ${command}`));
+    await waitUntil("both programs", async () => await has("/bin/sleep 704") && await has("/bin/sleep 778"));
+    running.interrupt();
+    await running.exited;
+    await waitUntil("the command's end", async () => !await has("/bin/sleep 778"), 30_000, 200);
+    assert(await has("/bin/sleep 704"));
+  });
+  await t.step("leaves nothing stopped when the hang-up gives up", async () => {
+    const running = await untilOutput("echo started; /bin/sleep 779; exec /bin/sleep 780", false, ["-u", "9"]);
+    const states = async () => (await inside("exec busybox ps -o user,stat")).match(/(?<=^9 +)\w/gm);
+    await waitUntil("the child", async () => (await states())?.length === 2);
+    // A loop outruns the hang-up only by chance, so this one gives up in its first round.
+    const impatient = hangUp.replace(/^ROUNDS_MAX=\d+/m, "ROUNDS_MAX=0").replace("kill -s INT", ":");
+    await podman.podman("exec", "--user=9", id, "sh", "-c", impatient, "sh", "FLEET_EXEC_ID=");
+    await waitUntil("the next command", async () => String(await states()) === "S", 30_000, 200);
+    running.interrupt();
+    await running.exited;
   });
   await t.step("does not exit with 0 when Podman's service restarts", async () => {
     const { exited } = await untilOutput("echo started; sleep 600");
