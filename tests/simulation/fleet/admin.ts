@@ -253,6 +253,9 @@ export class Admin {
     }
     const wasTakenAway = (id: string) => withdrawn.has(id) || !truth.wishes[kind]?.targets.has(id);
     if (reason === "WaveFailed") {
+      // This takes two unrelated mishaps: a mistyped secret restarts soaking containers, and a restore forgets why.
+      const failedAtMs = world.machines.get(device)?.failedAtMs[kind] ?? 0;
+      if (failedAtMs > this.#finishedAtMs && truth.restoredAtMs > failedAtMs) return true;
       const started = truth.starts.filter((one) => one.kind === kind && one.atMs > this.#finishedAtMs);
       const gone = new Set(started.map(({ machine }) => machine.id).filter(wasTakenAway));
       return wasTakenAway(device) && 2 * gone.size > FIRST_WAVE_SIZE;
