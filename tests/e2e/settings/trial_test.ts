@@ -223,6 +223,17 @@ test("an offline device tries the new settings after a day, and then weekly at a
   await assertBoot(space, {}, "runs on: accepted, new");
 });
 
+test("a clock that jumps ahead after each rollback causes no reboot loop", async (space) => {
+  // The device has no hardware clock, and learns the date only under the old settings.
+  const withDate: Boot = { ...OFFLINE, offS: 365 * DAY_S };
+  const withoutDate: Boot = { ...OFFLINE, offS: -365 * DAY_S };
+  await installNetwork(space);
+  await space.boot(withoutDate);
+  await assertBoot(space, withDate, "reboots: applied, new");
+  await assertBoot(space, withoutDate, "reboots: restored, own");
+  await assertBoot(space, withDate, "loses power: offline, own");
+});
+
 test("a hold puts off the first try, and an agent that waits for Podman has reached NATS", async (space) => {
   await installNetwork(space);
   await space.boot(OFFLINE);

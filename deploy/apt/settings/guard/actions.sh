@@ -134,6 +134,8 @@ reboot_device() {
 }
 
 check_agent() {
+  # The guard has caused this boot. If a weekly try could start in it, a clock that jumps ahead would cause a reboot loop.
+  is_booting=no
   if [ "$is_suspect" = no ]; then
     fire NothingToCompare
   elif unlocked keeping_cause run_agent_check; then
