@@ -284,6 +284,7 @@ Deno.test("fleetctl needs each of its permissions to get, apply, help and fetch"
     await world.command(["nats", "init", "--host", "localhost", "--dir", keys, "--data-dir", world.directory]);
     const inHome = { HOME: world.directory, KUBECONFIG: "" };
     const trusting = { SSL_CERT_FILE: tls.caFile };
+    const pushDeltas = ["image", "push-deltas", `localhost:${host.port}/app:2`, "--from", "1"];
     await assertLeast("fleetctl", [
       [prints(() => ["get", "devices"])],
       [prints(() => ["apply", "--dry-run", "-f", file])],
@@ -291,6 +292,7 @@ Deno.test("fleetctl needs each of its permissions to get, apply, help and fetch"
       [prints(() => ["artifact", "inspect", url]), /SSL_|TERM|proxy/i],
       [prints(() => ["nats", "init", "--host", "localhost", "--dir", newFolder()]), /write/],
       [prints(() => ["nats", "backup", newFolder(), "--keep", "1", "--dir", keys]), /statfs/],
+      [complains("does not have that image", pushDeltas, proxied), /TMPDIR/],
       [complains(PLUGIN_RAN, ["-n", "fleet", "get", "devices"], inHome), /run|KUBECONFIG|HOME|USER|LOG_/],
       // Connected: what is missing there is the fleet.
       [complains("fleet-operator creates the buckets", ["--server", tls.url, "get", "devices"], trusting)],
