@@ -10,10 +10,12 @@ import { GOOD_WORKLOADS_PREFIX, goodWorkloads, stagedEntry } from "../../contrac
 import {
   deploymentChangeRecord,
   deploymentRolloutRecord,
+  OPERATOR_HEARTBEAT_KEY,
   releaseChangeRecord,
   rolloutHistoryRecord,
   tickRecord,
 } from "../../contracts/history/history_records.ts";
+import { deviceRecord } from "../../contracts/history/device_history.ts";
 import { storedDeploymentChange, workloadKey } from "../../contracts/history/history_workloads.ts";
 import { podmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { managedPaths } from "../../contracts/core/managed_paths.ts";
@@ -41,8 +43,8 @@ import { LedgerStore } from "../../updater/system_upgrade/ledger_store.ts";
 import { FIRST_RELEASE } from "./kept_releases.ts";
 import { JOINED_FLEETS, STORED_RELEASES, type StoredEntry, type StoredRelease } from "./stored_release.ts";
 
-/** The operator writes padding there to learn whether the disk is full, and nothing reads it. */
-const UNREAD_KEY = "operator.disk-probe";
+/** Nothing reads the values of these: padding that shows whether the disk is full, and a write whose time matters. */
+const UNREAD_KEYS = ["operator.disk-probe", OPERATOR_HEARTBEAT_KEY];
 
 const HISTORY_DECODERS: Readonly<Record<string, Decoder<Record<string, unknown>>>> = {
   rollout: rolloutHistoryRecord,
@@ -50,6 +52,7 @@ const HISTORY_DECODERS: Readonly<Record<string, Decoder<Record<string, unknown>>
   "deployment-rollout": deploymentRolloutRecord,
   "deployment-change": storedDeploymentChange,
   "deployment-values": deploymentChangeRecord,
+  device: deviceRecord,
   tick: tickRecord,
 };
 
@@ -108,7 +111,7 @@ for (const release of [...STORED_RELEASES, ...JOINED_FLEETS]) {
   const entries = await release.entries();
   for (const name of new Set(entries.map(({ bucket }) => bucket))) {
     Deno.test(`a document stored by ${release.name} is readable: ${name}`, () => {
-      for (const entry of entries.filter(({ bucket, key }) => bucket === name && key !== UNREAD_KEY)) {
+      for (const entry of entries.filter(({ bucket, key }) => bucket === name && !UNREAD_KEYS.includes(key))) {
         assertObjectMatch(decoded(entry), entry.document, entry.key);
       }
     });
