@@ -164,12 +164,13 @@ testWith(
       const path = await world.file("agent", OURS);
       const push = (environment: Record<string, string>, ...more: string[]) =>
         world.fleetctl(["artifact", "push", path, reference, "--agent-version", "2.0.0", ...more], environment);
+      const wrongLogin = { FLEETCTL_REGISTRY_USER: "ci", FLEETCTL_REGISTRY_PASSWORD: "not-the-password" };
       for (
-        const environment of [{}, { FLEETCTL_REGISTRY_USER: "ci", FLEETCTL_REGISTRY_PASSWORD: "not-the-password" }]
+        const [environment, advice] of [[{}, "--registry-password-file"], [wrongLogin, "has not expired"]] as const
       ) {
         const refused = await push(environment);
         assertEquals([refused.code, refused.out], [6, ""], refused.err);
-        assertStringIncludes(refused.err, "--registry-password-file");
+        assertStringIncludes(refused.err, advice);
         assert(!refused.err.includes("not-the-password"));
       }
       const auth = btoa("ci:only for this test");
