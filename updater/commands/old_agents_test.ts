@@ -5,7 +5,7 @@ import { isInstallerRunning } from "./old_agents.ts";
 
 Deno.test("isInstallerRunning() follows the lock that install.sh takes", async () => {
   const script = await Deno.readTextFile(new URL("../../deploy/installer/system_checks.sh", import.meta.url));
-  const [, lockPath] = /exec 9>"\$root(.+)"/.exec(script) ?? [];
+  const [, lockPath] = /lock_file=\$root(.+)/.exec(script) ?? [];
   const root = await Deno.makeTempDir();
   try {
     const paths = managedPaths(root);
