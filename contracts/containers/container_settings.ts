@@ -241,7 +241,8 @@ export const CONTAINER_SETTINGS = {
     optional(list(hostName(HOST_NAME_MAX_CHARS), ALIASES_MAX)),
   ),
   hostname: described(
-    "Its own host name, which is also a name in the deployment's network. The default differs between devices, and survives changes.",
+    "Its own host name, which is also a name in the deployment's network. By default, the agent derives one from the device's id, " +
+      "and keeps it through changes. A clone of a device keeps that device's names.",
     optional(hostName(OWN_HOST_NAME_MAX_CHARS)),
   ),
   extraHosts: described("Lines for its /etc/hosts.", optional(list(extraHost, SETTINGS_MAX))),

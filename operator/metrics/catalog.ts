@@ -104,7 +104,10 @@ export const OPERATOR_GAUGES = {
   reconcile_failing: metric("Keys whose last reconciliation failed.", "queue"),
   lost_resources: metric("Resources of the kind device or deployment that the store has lost.", "kind"),
   waiting_devices: metric("Devices that wait for approval, either new or returning.", "state"),
-  control_plane_finding: metric("1 for each finding of these checks.", "finding"),
+  control_plane_finding: metric(
+    "1 for each problem of the control plane, labeled with its code in fleetctl status, such as RevocationPending.",
+    "finding",
+  ),
   statuses_refused: metric("Whether Kubernetes refuses this operator's statuses."),
   callout_down: metric("Whether the heartbeats of all auth callouts have stopped."),
   nats_disk_full: metric("Whether the NATS server fails to write to its disk."),
