@@ -190,6 +190,7 @@ Deno.test("apply reports its progress when an error stops it", async () => {
   let writes = 0;
   const store = new Proxy(access.store, {
     get: (target, name) => {
+      if (name === "id") return target.id;
       if (name !== "create") return Reflect.get(target, name)?.bind(target);
       return (...args: unknown[]) => {
         if (writes++ > 0) return Promise.reject(new FleetError("Cannot write: no answer", { code: "E_BUS_TIMEOUT" }));

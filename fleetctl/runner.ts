@@ -14,7 +14,7 @@ import { storeName } from "../fleet/access/open_store.ts";
 import type { FleetAccess } from "../fleet/ports/fleet_access.ts";
 import { qualifiedName } from "../fleet/kinds/registry.ts";
 import { STAGED } from "../fleet/kinds/staged.ts";
-import type { OnMalformed, StagedKind } from "../fleet/ports/resource_store.ts";
+import { EMBEDDED_STORE, type OnMalformed, type StagedKind } from "../fleet/ports/resource_store.ts";
 import { recordingStore } from "../fleet/history/changes.ts";
 import { DeviceRecorder } from "../fleet/history/device_recorder.ts";
 import { onAbort } from "../lib/async.ts";
@@ -82,7 +82,7 @@ type Action<Options, Context> = (options: Options, context: Context, signal: Abo
  *
  * @throws {FleetError} `E_STATE` if the resources are in another store
  */
-export function requireActiveStore({ activeStore = {}, isStoreUnused }: FleetAccess, verb: string): void {
+export function requireActiveStore({ activeStore = EMBEDDED_STORE, isStoreUnused }: FleetAccess, verb: string): void {
   if (!isStoreUnused) return;
   const problem = `the fleet is in ${storeName(activeStore)}; --namespace selects the store`;
   throw new FleetError(`Cannot ${verb}: ${problem}`, { code: "E_STATE" });
@@ -200,9 +200,9 @@ export class CommandRunner {
     const fleet = await withProgress(terminal, `connecting to ${settings.servers.join(", ")}`, connect);
     try {
       if (fleet.loginInClear) await note(terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
-      const { activeStore = fleet.store } = fleet;
+      const { activeStore = fleet.store.id } = fleet;
       if (fleet.isStoreUnused) {
-        const problem = `the fleet is in ${storeName(activeStore)}, but this command uses ${storeName(fleet.store)}`;
+        const problem = `the fleet is in ${storeName(activeStore)}, but this command uses ${storeName(fleet.store.id)}`;
         await note(terminal, `warning: ${problem}; --namespace selects the store`);
       }
       const warn = (kind: StagedKind, name: string, problem: string) =>

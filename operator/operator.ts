@@ -117,7 +117,7 @@ export class Operator {
     // still has the device's desired state. The check does not apply if resources are stored in NATS, which would lose
     // the Device and its desired state together.
     const isLost = (id: string) =>
-      shared.store.namespace !== undefined && deployments.desiredState(id).entries.size > 0 &&
+      shared.store.id.kind === "kubernetes" && deployments.desiredState(id).entries.size > 0 &&
       !context.fleet.isDeleted(id);
     const upgradeTimes = this.#upgradeTimes = new UpgradeTimes(context, (id) => {
       context.fleet.forgetRestarts(id);
@@ -278,7 +278,7 @@ export class Operator {
       log.state(`reconcile ${what} ${key}`, "cannot reconcile", fields, "error");
     };
     const handle = this.#durations.instrument(what, reconcile);
-    const concurrency = this.#context.store.namespace === undefined ? NATS_CONCURRENCY : RECONCILE_CONCURRENCY;
+    const concurrency = this.#context.store.id.kind === "embedded" ? NATS_CONCURRENCY : RECONCILE_CONCURRENCY;
     const queue = new WorkQueue({ ...PACING, concurrency, handle, onError, clock });
     this.#queues.set(what, queue);
     return queue;

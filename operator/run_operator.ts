@@ -14,7 +14,7 @@ import {
 } from "../contracts/resources/operator_info.ts";
 import { REBOOT_V1 } from "../contracts/updater/reboot.ts";
 import { openStore } from "../fleet/access/open_store.ts";
-import type { ResourceStore } from "../fleet/ports/resource_store.ts";
+import { EMBEDDED_STORE, kubernetesStore, type ResourceStore } from "../fleet/ports/resource_store.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { pause } from "../lib/async.ts";
 import { busError } from "../lib/bus/bus_error.ts";
@@ -163,7 +163,7 @@ async function startDuties(
     ];
   }
   const admin = stopOnRestoreHold(bus, onRestoreHold);
-  const store = { namespace: cluster?.namespace };
+  const store = cluster === undefined ? EMBEDDED_STORE : kubernetesStore(cluster.namespace);
   const role = await retryUntilDone("create the buckets", () => takeRole(bus, admin, store, claim), log, signal);
   const outdated = waitUntilOutdated(role, signal);
   if (role.standby === undefined) {
@@ -246,7 +246,7 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
     observe: observe !== undefined,
     fleetSize,
     groups: groups.source,
-    namespace: store.namespace,
+    namespace: store.id.kind === "kubernetes" ? store.id.namespace : undefined,
   });
   using _ = monitor.follow(() => operator.state);
   await Promise.all([

@@ -23,7 +23,7 @@ import { decodeEntry, type FleetAccess } from "../ports/fleet_access.ts";
 import { getHeartbeat } from "./heartbeat_copies.ts";
 import { REVOCATIONS } from "../logins/records.ts";
 import { revokedSince } from "../logins/revocations.ts";
-import type { OnMalformed, ResourceStore } from "../ports/resource_store.ts";
+import { isSameStore, type OnMalformed, type ResourceStore, type StoreId } from "../ports/resource_store.ts";
 import { pastTicksIn } from "../schedules/past_ticks.ts";
 import { SecretStore } from "../secrets/secret_store.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
@@ -80,7 +80,7 @@ export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<F
   const space = new NatsBucketSpace(bus.core);
   const store = await openStore({ bus, space, cluster, clusterOptions, onMalformed, nowMs });
   const fleet = busFleet(bus, store, nowMs, space, restoreHoldReader(bus.core));
-  const isOtherStore = (active: typeof activeStore) => (active ?? store).namespace !== store.namespace;
+  const isOtherStore = (active: StoreId | undefined) => active !== undefined && !isSameStore(active, store.id);
   return {
     ...fleet,
     activeStore,
@@ -122,7 +122,7 @@ export function busFleet(
   return {
     store,
     secrets: new SecretStore(bus, space),
-    activateStore: () => activateStore(bus, store),
+    activateStore: () => activateStore(bus, store.id),
     loginInClear: bus.loginInClear,
     nowMs: brokerNowMs,
     operatorInfo: async () => {

@@ -12,7 +12,7 @@ import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import type { Bus, RestoreHold } from "../../lib/bus/port.ts";
 import { readRestoreHold } from "../../lib/bus/admin/restore_hold.ts";
 import { decodeEntry } from "../ports/fleet_access.ts";
-import type { ResourceOf, ResourceStore } from "../ports/resource_store.ts";
+import { isSameStore, type ResourceOf, type ResourceStore } from "../ports/resource_store.ts";
 import {
   ALARM_DECODERS,
   ALARM_NAMES_MAX,
@@ -51,11 +51,11 @@ export async function readControlPlane(sources: ControlPlaneSources, hasDevices:
   // it. Treat that as no alarms.
   const alarms = await readAlarms(bus, nowMs()).catch(ifNoBucket<Alarms>({}));
   const hold = await sources.readRestoreHold?.() ?? alarms.hold?.hold ?? "none";
-  const active = await readStoreOfFleet(bus, store).catch(ifNoBucket(store));
+  const active = await readStoreOfFleet(bus, store.id).catch(ifNoBucket(store.id));
   return {
     ...alarms,
     hold: hold === "none" ? undefined : { hold },
-    wrongStore: active.namespace === store.namespace ? undefined : { own: { namespace: store.namespace }, active },
+    wrongStore: isSameStore(active, store.id) ? undefined : { own: store.id, active },
     lost: alarms.lost && await isStillLost(store, alarms.lost) ? alarms.lost : undefined,
     unregistered: hasDevices ? undefined : await unregisteredDevices(sources).catch(ifNoBucket(undefined)),
   };

@@ -13,7 +13,7 @@ import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { BucketRoom } from "../../lib/bus/bucket_room.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
-import type { ResourceStore } from "../ports/resource_store.ts";
+import { EMBEDDED_STORE, kubernetesStore, type ResourceStore, type StoreId } from "../ports/resource_store.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "../stores/embedded.ts";
 import { LEDGER_KINDS, positionKey, WITNESS_KEY } from "../stores/kubernetes/deletion_ledger.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
@@ -55,17 +55,22 @@ export async function openStore(config: StoreConfig): Promise<ResourceStore> {
 
 type Buckets = Pick<Bus, "bucket">;
 
-/** Identifies a resource store. With `namespace` it is in Kubernetes; without, it is the embedded store in NATS. */
-export interface StoreId {
-  readonly namespace?: string | undefined;
+const KEY = "active-store";
+/** The stored record of the active store. It has a `namespace` for Kubernetes, and is empty for the embedded store. */
+const storeRecord = object({ namespace: optional(resourceName) });
+
+function encode(store: StoreId): Uint8Array {
+  const record = store.kind === "kubernetes" ? { namespace: store.namespace } : {};
+  return new TextEncoder().encode(JSON.stringify(record));
 }
 
-const KEY = "active-store";
-const storeId = object({ namespace: optional(resourceName) });
-const encode = ({ namespace }: StoreId) => new TextEncoder().encode(JSON.stringify({ namespace }));
+function decode(bytes: Uint8Array): StoreId {
+  const { namespace } = decodeBytes(storeRecord, bytes, RESOURCE_MAX_BYTES);
+  return namespace === undefined ? EMBEDDED_STORE : kubernetesStore(namespace);
+}
 
-export function storeName({ namespace }: StoreId): string {
-  return namespace === undefined ? "the embedded store" : `the Kubernetes namespace ${namespace}`;
+export function storeName(store: StoreId): string {
+  return store.kind === "embedded" ? "the embedded store" : `the Kubernetes namespace ${store.namespace}`;
 }
 
 /**
@@ -75,7 +80,7 @@ export function storeName({ namespace }: StoreId): string {
 export async function readActiveStore(bus: Buckets): Promise<StoreId | undefined> {
   try {
     const entry = await (await bus.bucket(BUCKETS.resources)).get(KEY);
-    return entry === null ? undefined : decodeBytes(storeId, entry.value, RESOURCE_MAX_BYTES);
+    return entry === null ? undefined : decode(entry.value);
   } catch (error) {
     if (isFleetError(error, "E_BUS_NO_BUCKET")) return undefined;
     throw error;
@@ -84,7 +89,10 @@ export async function readActiveStore(bus: Buckets): Promise<StoreId | undefined
 
 /** Finds out which store holds the fleet's resources. For a new fleet, returns `own`, the caller's configured store. */
 export async function readStoreOfFleet(bus: Buckets, own: StoreId): Promise<StoreId> {
-  return await readActiveStore(bus) ?? (own.namespace === undefined || await hasEmbeddedFleet(bus) ? {} : own);
+  const active = await readActiveStore(bus);
+  if (active !== undefined) return active;
+  const isEmbedded = own.kind === "embedded" || await hasEmbeddedFleet(bus);
+  return isEmbedded ? EMBEDDED_STORE : own;
 }
 
 async function hasEmbeddedFleet(bus: Buckets): Promise<boolean> {
@@ -100,9 +108,10 @@ async function hasEmbeddedFleet(bus: Buckets): Promise<boolean> {
  */
 export async function claimStore(bus: Buckets, own: StoreId): Promise<StoreId> {
   const active = await readActiveStore(bus);
-  if (active !== undefined || own.namespace === undefined) return active ?? {};
+  if (active !== undefined) return active;
+  if (own.kind === "embedded") return own;
   const bucket = await bus.bucket(BUCKETS.resources);
-  const claimed = await hasEmbeddedFleet(bus) ? {} : own;
+  const claimed = await hasEmbeddedFleet(bus) ? EMBEDDED_STORE : own;
   return (await bucket.create(KEY, encode(claimed))).ok ? claimed : await claimStore(bus, own);
 }
 

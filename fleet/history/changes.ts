@@ -137,7 +137,7 @@ export function aroundWrites(
   recordWrite: <W extends Written>(kind: ResourceKind, name: string, write: () => Promise<W>) => Promise<W>,
 ): ResourceStore {
   return {
-    namespace: store.namespace,
+    id: store.id,
     get: (...args) => store.get(...args),
     list: (...args) => store.list(...args),
     changes: (...args) => store.changes(...args),

@@ -18,7 +18,7 @@ import {
   optional,
 } from "../../contracts/core/codec.ts";
 import { detail, instant, shortText } from "../../contracts/core/formats.ts";
-import type { ResourceStore } from "./resource_store.ts";
+import type { StoreId } from "./resource_store.ts";
 
 /** How often `fleet-operator` rewrites an alarm while its cause lasts, in ms. */
 export const ALARM_REPEAT_MS = 5_000;
@@ -106,12 +106,10 @@ export function alarmKey(topic: AlarmTopic): string {
   return `_operator.${topic}`;
 }
 
-type Store = Pick<ResourceStore, "namespace">;
-
 /** The control plane's problems: the alarms from `fleet-operator`, plus the problems that the client detects. */
 export interface ControlPlane extends Alarms {
   /** Set if the client looks for resources in the wrong place, such as in NATS when they are in Kubernetes. */
-  readonly wrongStore?: { readonly own: Store; readonly active: Store } | undefined;
+  readonly wrongStore?: { readonly own: StoreId; readonly active: StoreId } | undefined;
   /**
    * Devices that have reported to NATS but have no Device resource. Only checked if there is no Device resource at all.
    */

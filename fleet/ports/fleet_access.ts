@@ -33,7 +33,7 @@ import type { BucketUsage, BusEntry } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "./alarms.ts";
 import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { HeartbeatTime } from "../liveness/liveness.ts";
-import type { ResourceStore, StagedKind, StagedResource } from "./resource_store.ts";
+import type { ResourceStore, StagedKind, StagedResource, StoreId } from "./resource_store.ts";
 import type { SecretStore } from "../secrets/secret_store.ts";
 
 /** A document in a NATS bucket. `receivedAtMs` is on the broker's clock. */
@@ -199,7 +199,7 @@ export interface FleetAccess {
    * Where the control plane kept the fleet's resources when this connection was opened. Undefined if that is not
    * recorded.
    */
-  readonly activeStore?: Pick<ResourceStore, "namespace"> | undefined;
+  readonly activeStore?: StoreId | undefined;
   /** Whether this client's resource store differed from the control plane's when this connection was opened. */
   readonly isStoreUnused?: boolean;
   /**

@@ -108,10 +108,25 @@ export interface ChangesSpan {
   readonly cachedVersions?: () => Iterable<readonly [name: string, resourceVersion: string | undefined]>;
 }
 
+/** Identifies a resource store: the embedded store in NATS, or a namespace in Kubernetes. */
+export type StoreId =
+  | { readonly kind: "embedded" }
+  | { readonly kind: "kubernetes"; readonly namespace: string };
+
+export const EMBEDDED_STORE: StoreId = { kind: "embedded" };
+
+export function kubernetesStore(namespace: string): StoreId {
+  return { kind: "kubernetes", namespace };
+}
+
+export function isSameStore(a: StoreId, b: StoreId): boolean {
+  if (a.kind === "kubernetes" && b.kind === "kubernetes") return a.namespace === b.namespace;
+  return a.kind === b.kind;
+}
+
 /** Stores the fleet's resources, which are addressed by kind and name. */
 export interface ResourceStore {
-  /** Set if the store is a Kubernetes namespace. */
-  readonly namespace?: string | undefined;
+  readonly id: StoreId;
   /**
    * Lists all resources of a kind, sorted by name. Unreadable ones are skipped and passed to `onSkipped`, or by default
    * to the store's `onMalformed` callback.

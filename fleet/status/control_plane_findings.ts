@@ -72,7 +72,7 @@ function lossText({ lost, unregistered }: ControlPlane): string | undefined {
 }
 
 function wrongStoreFinding(stores: NonNullable<ControlPlane["wrongStore"]>): Finding {
-  const { namespace } = stores.active;
+  const { active } = stores;
   return {
     code: "WrongStore",
     urgent: true,
@@ -81,9 +81,9 @@ function wrongStoreFinding(stores: NonNullable<ControlPlane["wrongStore"]>): Fin
     why: ["fleetctl's --namespace, FLEETCTL_NAMESPACE or the configuration file selects the store"],
     since: undefined,
     next: "The fleet's problems go unseen here, and changes made here reach no device",
-    command: namespace === undefined
+    command: active.kind === "embedded"
       ? shell`env -u FLEETCTL_NAMESPACE fleetctl status`
-      : shell`fleetctl status --namespace ${namespace}`,
+      : shell`fleetctl status --namespace ${active.namespace}`,
   };
 }
 

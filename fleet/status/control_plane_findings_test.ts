@@ -5,6 +5,7 @@ import { FLEET_NOW_MS, MemoryFleet } from "../../testing/fleetctl/memory_fleet.t
 import { activateStore } from "../access/open_store.ts";
 import { ALARM_VALID_MS, alarmKey, type AlarmOf, type AlarmTopic } from "../ports/alarms.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
+import { kubernetesStore } from "../ports/resource_store.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "./control_plane_findings.ts";
 import { readFleetView } from "./read_view.ts";
 import { statusReport } from "./report.ts";
@@ -78,7 +79,7 @@ Deno.test("a wrong store suppresses other findings about its resources", async (
   const fleet = await MemoryFleet.open();
   await fleet.deployment("left-over");
   await stopOperator(fleet);
-  await activateStore(fleet.bus, { namespace: "production" });
+  await activateStore(fleet.bus, kubernetesStore("production"));
   assertEquals(await findings(fleet), ["WrongStore!"]);
 });
 

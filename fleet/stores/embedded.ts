@@ -12,18 +12,19 @@ import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import type { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import { KINDS } from "../kinds/registry.ts";
-import type {
-  ChangesSpan,
-  MalformedChange,
-  OnMalformed,
-  ResourceInput,
-  ResourceOf,
-  ResourceStore,
-  SpecMembers,
-  StoreChange,
-  StoreDelete,
-  StoreEvent,
-  StoreWrite,
+import {
+  type ChangesSpan,
+  EMBEDDED_STORE,
+  type MalformedChange,
+  type OnMalformed,
+  type ResourceInput,
+  type ResourceOf,
+  type ResourceStore,
+  type SpecMembers,
+  type StoreChange,
+  type StoreDelete,
+  type StoreEvent,
+  type StoreWrite,
 } from "../ports/resource_store.ts";
 import {
   decodeDocument,
@@ -68,6 +69,7 @@ interface StoredDocument<K extends ResourceKind> {
 
 /** Stores resources in a NATS bucket. The bucket must already exist. */
 export class EmbeddedStore implements ResourceStore {
+  readonly id = EMBEDDED_STORE;
   readonly #bucket: KvBucket;
   readonly #onMalformed: OnMalformed;
   readonly #nowMs: () => number;

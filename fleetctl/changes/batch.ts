@@ -48,7 +48,7 @@ export function runBatch<Item, Result>(
   { done, items, onlyReads, run, waits, what }: Batch<Item, Result>,
   { deferInterrupt, fleet: { store }, signal, terminal }: CommandContext,
 ): Promise<void> {
-  const widthMax = store.namespace === undefined ? NATS_IN_FLIGHT_MAX : KUBERNETES_IN_FLIGHT_MAX;
+  const widthMax = store.id.kind === "embedded" ? NATS_IN_FLIGHT_MAX : KUBERNETES_IN_FLIGHT_MAX;
   const width = Math.min(widthMax, Math.ceil(items.length / ROUNDS));
   const interrupt = onlyReads ? undefined : signal;
   return withProgress(terminal, what, async (report, aside) => {

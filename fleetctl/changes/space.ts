@@ -72,7 +72,7 @@ export async function checkSpace(change: Change, context: CommandContext): Promi
  * stay editable while NATS is down.
  */
 async function readUsage({ fleet, terminal }: CommandContext): Promise<ReadonlyMap<BucketName, BucketUsage>> {
-  const isEmbedded = fleet.store.namespace === undefined;
+  const isEmbedded = fleet.store.id.kind === "embedded";
   try {
     return (await fleet.bucketUsage([...DEPLOYMENT_BUCKETS, ...isEmbedded ? [BUCKETS.resources] : []])).found;
   } catch (error) {

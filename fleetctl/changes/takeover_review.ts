@@ -216,7 +216,7 @@ async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: H
     const targets = planned?.filter((id) => found.get(id)?.status.kind !== "value") ?? targetsOf(run.spec);
     runs.push({ label: `${plan === null ? "start" : "continue"} task/${run.metadata.name}`, spec: run.spec, targets });
   }
-  const areRestored = restoredAt !== undefined && fleet.store.namespace === undefined;
+  const areRestored = restoredAt !== undefined && fleet.store.id.kind === "embedded";
   const history = { ...fleet.pastTicks, ...(areRestored && { restoredAt: () => Promise.resolve(restoredAt) }) };
   for (const schedule of ofKind(after, "TaskSchedule")) {
     const { create, status: { claim } } = await readAndPlan(schedule, fleet.store, history, () => nowMs);

@@ -11,6 +11,7 @@ const INPUT: InputOf<"Device"> = { kind: "Device", name: "d1", spec: { groups: [
 function contended(store: ResourceStore, times: number): ResourceStore {
   let left = times;
   return {
+    id: store.id,
     list: (kind) => store.list(kind),
     changes: (kind, span, onEvent) => store.changes(kind, span, onEvent),
     get: (kind, name) => store.get(kind, name),

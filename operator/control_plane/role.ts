@@ -9,13 +9,8 @@
  */
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
-import {
-  claimStore,
-  readActiveStore,
-  readStoreOfFleet,
-  type StoreId,
-  storeName,
-} from "../../fleet/access/open_store.ts";
+import { claimStore, readActiveStore, readStoreOfFleet, storeName } from "../../fleet/access/open_store.ts";
+import { EMBEDDED_STORE, isSameStore, type StoreId } from "../../fleet/ports/resource_store.ts";
 import type { Bus, BusAdmin, RestoreHold } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { readSettings, type SettingsClaim } from "./shared_settings.ts";
@@ -42,8 +37,7 @@ export interface Role {
 export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim: SettingsClaim): Promise<Role> {
   const recorded = await readSettings(bus);
   const { settings = claim.own } = recorded;
-  const isOwnStore = recorded.settings === undefined ||
-    (await readStoreOfFleet(bus, store)).namespace === store.namespace;
+  const isOwnStore = recorded.settings === undefined || isSameStore(await readStoreOfFleet(bus, store), store);
   const prevails = isOwnStore && claim.prevails(recorded);
   const { fleetSize, replicas } = prevails ? claim.own : settings;
   const ensureBuckets = () => admin.ensureBuckets(BUCKET_SPECS, fleetSize, replicas);
@@ -57,8 +51,8 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
   const active = await claimStore(bus, store);
   // Whether the fleet's resources have moved to another store. NATS records which Kubernetes namespace holds them. If
   // NATS loses that record, this looks like a move too.
-  const hasMoved = async () => (await readActiveStore(bus))?.namespace !== active.namespace;
-  if (active.namespace !== store.namespace) {
+  const hasMoved = async () => !isSameStore(await readActiveStore(bus) ?? EMBEDDED_STORE, active);
+  if (!isSameStore(active, store)) {
     const remedy = "Stop it, or move the fleet to its store with 'fleetctl export' and 'import'";
     return { standby: { reason: `the fleet is in ${storeName(active)}`, remedy }, isOutdated: hasMoved };
   }

@@ -5,6 +5,7 @@ import { DEFAULT_BOUNDS, type OperatorConfig } from "../config.ts";
 import { ignoreOutage } from "./alarms.ts";
 import { takeRole } from "./role.ts";
 import { SettingsClaim, UNANSWERED_CALLS_MIN } from "./shared_settings.ts";
+import { EMBEDDED_STORE, kubernetesStore } from "../../fleet/ports/resource_store.ts";
 
 const CONFIG = { bounds: DEFAULT_BOUNDS, fleetSize: 10, replicas: 1, groups: { source: "device-spec" } } as const;
 const FROM_BUCKET = { groups: { source: "bucket" } } as const;
@@ -13,11 +14,12 @@ const FROM_BUCKET = { groups: { source: "bucket" } } as const;
 async function start(broker: MemoryBroker, changes: Partial<OperatorConfig> = {}, namespace?: string) {
   const bus = broker.connect();
   const claim = new SettingsClaim({ ...CONFIG, ...changes });
-  let role = await takeRole(bus, bus, { namespace }, claim);
+  const store = namespace === undefined ? EMBEDDED_STORE : kubernetesStore(namespace);
+  let role = await takeRole(bus, bus, store, claim);
   return {
     reason: () => role.standby?.reason,
     async poll() {
-      if (await role.isOutdated().catch(ignoreOutage)) role = await takeRole(bus, bus, { namespace }, claim);
+      if (await role.isOutdated().catch(ignoreOutage)) role = await takeRole(bus, bus, store, claim);
     },
   };
 }

@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../contracts/buckets.ts";
 import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { workloadEntry } from "../../fleet/deployments/entries.ts";
-import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
+import { EMBEDDED_STORE, type ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
@@ -30,7 +30,7 @@ function world() {
   const operator = new FakeOperatorContext({
     clock,
     bucket: (name) => broker.connect().bucket(name),
-    store: { get, replaceStatus } as unknown as ResourceStore,
+    store: { id: EMBEDDED_STORE, get, replaceStatus } as unknown as ResourceStore,
   });
   const reconciler = new Deployments(
     { ...operator.context, heartbeatIntervalMs: 1_000, hasSeenAll: () => devices.areAllSeen },

@@ -278,7 +278,8 @@ export class Rollouts<R extends StagedResource> {
       retirement: (id) => retirementText(fleet.device(id)?.device?.spec.retired),
       // `kubectl apply` writes one resource after another, so canary labels may arrive just after the rollout starts.
       // `Math.abs` keeps the wait short if the broker's clock has been set back since `startedAt`.
-      awaitsLabels: store.namespace !== undefined && Math.abs(nowMs - Date.parse(record.startedAt)) < KUBECTL_SETTLE_MS,
+      awaitsLabels: store.id.kind === "kubernetes" &&
+        Math.abs(nowMs - Date.parse(record.startedAt)) < KUBECTL_SETTLE_MS,
     };
   }
 

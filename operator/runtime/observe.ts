@@ -78,7 +78,7 @@ export function makeReadOnly(
 
 function readOnlyStore(store: ResourceStore, report: Report): ResourceStore {
   return {
-    namespace: store.namespace,
+    id: store.id,
     get: store.get.bind(store),
     list: store.list.bind(store),
     changes: store.changes.bind(store),

@@ -273,7 +273,7 @@ function runOrigins(
       return schedule ? openRunName(schedule) : undefined;
     },
     storeFilledAt() {
-      if (store.namespace === undefined) return undefined;
+      if (store.id.kind === "embedded") return undefined;
       let oldest: string | undefined;
       for (const id of fleet.deviceIds) {
         const createdAt = fleet.device(id)?.device?.metadata.creationTimestamp;

@@ -5,7 +5,7 @@
  */
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import type { ResourceStore, StoreEvent } from "../../fleet/ports/resource_store.ts";
+import { EMBEDDED_STORE, type ResourceStore, type StoreEvent } from "../../fleet/ports/resource_store.ts";
 import { sourceEvent } from "../../fleet/stores/store_source.ts";
 import type { WatchEvent } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
@@ -33,7 +33,7 @@ export class FakeOperatorContext {
   constructor(overrides: Partial<OperatorContext> = {}) {
     const { clock = systemClock } = overrides;
     this.context = {
-      store: {} as ResourceStore,
+      store: { id: EMBEDDED_STORE } as ResourceStore,
       bucket: (name) => Promise.reject(new Error(`no bucket ${name} in this test`)),
       fleet: new FleetCache(),
       groups: deviceSpecGroups,

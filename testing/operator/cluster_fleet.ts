@@ -101,7 +101,7 @@ export async function clusterFleet(server: ApiServer) {
         clusterOptions: { retryMaxMs: 500, onWatchState: (_, error) => error && failures.push(error.message) },
       });
       stores.defer(() => store.close?.());
-      assertEquals((await claimStore(world.bus, store)).namespace, store.namespace);
+      assertEquals(await claimStore(world.bus, store.id), store.id);
       const stop = await world.operator({ store, bounds: BOUNDS, ...changes });
       await waitUntil("the operator's caches", () => world.operators.at(-1)?.state.current, WAIT_MS);
       return stop;

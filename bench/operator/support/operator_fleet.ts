@@ -6,7 +6,7 @@
 import type { AgentRelease } from "../../../contracts/releases/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import type { Device } from "../../../contracts/membership/device_resource.ts";
-import type { ResourceStore } from "../../../fleet/ports/resource_store.ts";
+import { EMBEDDED_STORE, type ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import type { BusEntry } from "../../../lib/bus/port.ts";
 import type { DeviceBucket } from "../../../operator/cache/device_documents.ts";
 import { FleetCache } from "../../../operator/cache/fleet_cache.ts";
@@ -119,6 +119,7 @@ export class OperatorFleet {
       return Promise.resolve({ ok: true, resource: { ...resource, metadata, status } });
     };
     return {
+      id: EMBEDDED_STORE,
       replaceStatus,
       get: (_kind: string, name: string) => Promise.resolve(this.view.release(name)),
     } as unknown as ResourceStore;

@@ -10,6 +10,7 @@ import { KINDS, qualifiedName } from "../../kinds/registry.ts";
 import {
   type ChangesSpan,
   CONFLICT_RETRIES_MAX,
+  kubernetesStore,
   type MalformedChange,
   type OnMalformed,
   type ResourceInput,
@@ -19,6 +20,7 @@ import {
   type StoreChange,
   type StoreDelete,
   type StoreEvent,
+  type StoreId,
   type StoreWrite,
 } from "../../ports/resource_store.ts";
 import { sameJson } from "../../resources/same_json.ts";
@@ -58,12 +60,12 @@ interface WrittenObject {
 }
 
 export class KubernetesStore implements ResourceStore {
-  readonly namespace: string;
+  readonly id: StoreId;
   readonly #client: KubeClient;
   readonly #options: KubernetesStoreOptions;
 
   constructor(access: ClusterAccess, options: KubernetesStoreOptions) {
-    this.namespace = access.namespace;
+    this.id = kubernetesStore(access.namespace);
     this.#client = new KubeClient(access, options);
     this.#options = options;
   }
@@ -115,7 +117,7 @@ export class KubernetesStore implements ResourceStore {
 
   async create<K extends ResourceKind>(kind: K, input: ResourceInput<K>): Promise<StoreWrite<K>> {
     const { annotations, labels, spec } = checkInput(kind, input);
-    const written = await this.#write(kind, "POST", collectionPath(this.namespace, kind), {
+    const written = await this.#write(kind, "POST", collectionPath(this.#client.namespace, kind), {
       metadata: { name: input.name, labels, annotations: annotations && withEdits({}, annotations) },
       spec: sameJson(spec, IMPLIED_SPECS[kind]) ? undefined : spec,
     }, NO_CLAIM);
@@ -277,11 +279,11 @@ export class KubernetesStore implements ResourceStore {
   }
 
   #pages(kind: ResourceKind) {
-    return this.#client.pages(`list ${pluralOf(kind)}`, collectionPath(this.namespace, kind));
+    return this.#client.pages(`list ${pluralOf(kind)}`, collectionPath(this.#client.namespace, kind));
   }
 
   #path(kind: ResourceKind, name: string): string {
-    return `${collectionPath(this.namespace, kind)}/${KINDS[kind].name(name, "metadata.name")}`;
+    return `${collectionPath(this.#client.namespace, kind)}/${KINDS[kind].name(name, "metadata.name")}`;
   }
 }
 

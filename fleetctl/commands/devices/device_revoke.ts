@@ -17,6 +17,7 @@ import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { type KeyRecord, KEYS, REVOCATIONS, type Stored, tokenRefusal, TOKENS } from "../../../fleet/logins/records.ts";
 import { awaitEviction, liftRevocation, revokeDevice } from "../../../fleet/logins/revocations.ts";
 import { revokeToken } from "../../../fleet/logins/tokens.ts";
+import { EMBEDDED_STORE } from "../../../fleet/ports/resource_store.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import type { KvBucket } from "../../../lib/bus/port.ts";
@@ -112,7 +113,9 @@ function inContext(runner: CommandRunner, command: (context: Context) => Promise
     const keysOf = (deviceId: string) => keys.get(deviceId) ?? [];
     using fleet = await runner.fleetOn(core);
     if (fleet.isStoreUnused) {
-      const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}, whose Devices stay as they are`;
+      const problem = `the fleet is in ${
+        storeName(fleet.activeStore ?? EMBEDDED_STORE)
+      }, whose Devices stay as they are`;
       await note(terminal, `warning: ${problem}; --namespace selects the store`);
     }
     runner.exitCode = await command({ fleet, keysOf, logins, settings, signal, terminal });

@@ -12,6 +12,7 @@ import { RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";
 import { isWebSocketUrl } from "../../../contracts/devices/server_url.ts";
 import { readActiveStore } from "../../../fleet/access/open_store.ts";
 import { recordResume } from "../../../fleet/access/resume_record.ts";
+import { EMBEDDED_STORE } from "../../../fleet/ports/resource_store.ts";
 import { recordRestore } from "../../../fleet/schedules/past_ticks.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { EncryptionKey } from "../../../lib/bus/admin/callout_keys.ts";
@@ -247,7 +248,8 @@ async function resumeCommand(
     // A restore makes the schedules in NATS forget the runs that they started after the backup. Record the restore's
     // time, so that they do not repeat those runs. Schedules in Kubernetes are not part of the backup, and forget
     // nothing.
-    const isEmbedded = (await readActiveStore(bus))?.namespace === undefined;
+    const store = await readActiveStore(bus) ?? EMBEDDED_STORE;
+    const isEmbedded = store.kind === "embedded";
     if (isEmbedded) await recordRestore(history, restoredAt);
   } catch (error) {
     if (!isFleetError(error)) throw error;

@@ -114,7 +114,7 @@ async function sayWhatIsSaved(core: BusCore, keys: Keys | undefined, terminal: T
   const store = await readActiveStore(new NatsBus(core)).catch((error) =>
     isFleetError(error) ? undefined : Promise.reject(error)
   );
-  const hasResources = store?.namespace === undefined;
+  const hasResources = store?.kind !== "kubernetes";
   if (!hasResources) await note(terminal, "the resources are in Kubernetes; save them with 'fleetctl export'");
   if (keys === undefined) return await note(terminal, KEYS_MISSING);
   const content = hasResources ? "the fleet's data, including the keys" : "the keys";

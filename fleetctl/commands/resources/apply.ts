@@ -124,7 +124,8 @@ type ApplyRequest = ApplyOptions & { readonly inputs: readonly ManifestInput[] }
  * @throws {FleetError} `E_CONFLICT` if a document cannot be applied, and the errors of {@link confirmTasks}
  */
 export async function applyCommand(request: ApplyRequest, context: CommandContext): Promise<ExitCode> {
-  requireNamespace(request.inputs, context.fleet.store.namespace);
+  const storeId = context.fleet.store.id;
+  if (storeId.kind === "kubernetes") requireNamespace(request.inputs, storeId.namespace);
   await refuseLongDeviceHolds(request.inputs, context);
   const deployments = request.inputs.flatMap((input) => input.kind === "FleetDeployment" ? [input.spec] : []);
   await warnOfOldOperator({ deployments, runs: request.inputs.flatMap(runSpecsOf) }, context);
@@ -145,8 +146,8 @@ function runSpecsOf(input: ManifestInput): TaskRunSpec[] {
 }
 
 /** Refuses a document that names another Kubernetes namespace, because it belongs to another fleet. */
-function requireNamespace(inputs: readonly ManifestInput[], namespace: string | undefined): void {
-  const stray = namespace && inputs.find((input) => (input.namespace ?? namespace) !== namespace);
+function requireNamespace(inputs: readonly ManifestInput[], namespace: string): void {
+  const stray = inputs.find((input) => (input.namespace ?? namespace) !== namespace);
   if (!stray) return;
   const problem = `metadata.namespace is ${stray.namespace}, but fleetctl uses ${namespace}; pass --namespace`;
   throw new FleetError(`Cannot apply ${qualifiedName(stray.kind, stray.name)}: ${problem}`, { code: "E_MANIFEST" });

@@ -23,14 +23,15 @@ async function applyLogged(fleet: MemoryFleet, items: readonly object[], refused
   const log: string[] = [];
   const store = new Proxy(fleet.store, {
     get: (target, method: string) =>
-      Reflect.get(target, method) && (async (kind: string, subject?: string | { name: string }, ...rest: unknown[]) => {
-        const call = `${method} ${method === "list" ? kind : typeof subject === "object" ? subject.name : subject}`;
-        log.push(call);
-        if (refused[call]) throw new FleetError(`Cannot ${call}`, { code: refused[call] });
-        const result = await Reflect.get(target, method).call(target, kind, subject, ...rest);
-        log.push(`end ${call}`);
-        return result;
-      }),
+      method === "id" ? target.id : Reflect.get(target, method) &&
+        (async (kind: string, subject?: string | { name: string }, ...rest: unknown[]) => {
+          const call = `${method} ${method === "list" ? kind : typeof subject === "object" ? subject.name : subject}`;
+          log.push(call);
+          if (refused[call]) throw new FleetError(`Cannot ${call}`, { code: refused[call] });
+          const result = await Reflect.get(target, method).call(target, kind, subject, ...rest);
+          log.push(`end ${call}`);
+          return result;
+        }),
   });
   const openFleet = () => Promise.resolve({ ...fleet.access, store, close: () => Promise.resolve() });
   return { ...await runLine(fleet, "apply -f x", { ...manifest(items), openFleet }), log };

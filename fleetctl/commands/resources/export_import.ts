@@ -13,7 +13,13 @@ import { storeName } from "../../../fleet/access/open_store.ts";
 import { counted } from "../../../fleet/display/format.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { isAccepted, placementOf } from "../../../fleet/deployments/removal.ts";
-import type { OnMalformed, ResourceInput, ResourceStore } from "../../../fleet/ports/resource_store.ts";
+import {
+  EMBEDDED_STORE,
+  isSameStore,
+  type OnMalformed,
+  type ResourceInput,
+  type ResourceStore,
+} from "../../../fleet/ports/resource_store.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { storeProblem } from "../../../fleet/status/control_plane_findings.ts";
 import { IF_IT_HAD_DEVICES } from "../../../fleet/status/report.ts";
@@ -157,7 +163,7 @@ async function importCommand(
   signal: AbortSignal,
 ): Promise<ExitCode> {
   const { fleet, fleet: { store }, terminal } = context;
-  const isMove = fleet.activeStore?.namespace !== store.namespace;
+  const isMove = !isSameStore(fleet.activeStore ?? EMBEDDED_STORE, store.id);
   // When the fleet moves back to a store that it has used before, unfinished tasks there must be deleted. They would
   // otherwise resume, and reboot devices.
   const runs = isMove ? await unfinishedRuns(store) : [];
@@ -247,7 +253,7 @@ async function writeImport({ dryRun, extra, isMove, items }: ImportPlan, context
     }
     throw error;
   }
-  if (isMove) await terminal.out(`fleet ${would}moved to ${storeName(store)}; operators on other stores stand by\n`);
+  if (isMove) await terminal.out(`fleet ${would}moved to ${storeName(store.id)}; operators on other stores stand by\n`);
   // The import has finished, but exit as interrupted if the user pressed Ctrl-C during the switch to this store.
   context.signal?.throwIfAborted();
 }

@@ -3,6 +3,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { resourceIdentity } from "../../../contracts/resources/resource_identity.ts";
 import { activateStore } from "../../../fleet/access/open_store.ts";
+import { kubernetesStore } from "../../../fleet/ports/resource_store.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
@@ -79,7 +80,7 @@ for (const [line, count] of [["1 device imported", 1], ["1 deployment imported",
     let isMoved = false;
     const openFleet = async () => ({
       ...target.access,
-      activeStore: { namespace: "production" },
+      activeStore: kubernetesStore("production"),
       activateStore: async () => void (isMoved = true),
       close: async () => {},
     });
@@ -126,7 +127,7 @@ Deno.test("export prints an empty fleet, but fails on a store that has lost its 
   assertEquals(JSON.parse((await runLine(fleet, "export")).out).items, []);
   await fleet.report(BUCKETS.deviceInfo, "d1", {}, 60_000);
   assertStringIncludes(await refusal(), "the store lacks 1 device (d1)");
-  await activateStore(fleet.bus, { namespace: "production" });
+  await activateStore(fleet.bus, kubernetesStore("production"));
   assertStringIncludes(await refusal(), "the fleet is in the Kubernetes namespace production");
 });
 

@@ -25,6 +25,7 @@ function contended(store: ResourceStore, times: number, meanwhile: () => Promise
         name,
       ) => [name, Reflect.get(store, name).bind(store)]),
     ) as unknown as ResourceStore,
+    id: store.id,
     changeSpec: async (kind, name, members, version) => {
       if (left-- > 0) await meanwhile();
       return await store.changeSpec(kind, name, members, version);

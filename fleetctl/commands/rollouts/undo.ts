@@ -25,7 +25,7 @@ import {
 import { STAGED } from "../../../fleet/kinds/staged.ts";
 import { readRollbackTargets, type RollbackTarget, rollbackTargetOf } from "../../../fleet/history/rollback_targets.ts";
 import { readSkippedVersion } from "../../../fleet/kinds/served_versions.ts";
-import type { StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
+import type { StagedKind, StagedResource, StoreId } from "../../../fleet/ports/resource_store.ts";
 import { explainChanges } from "../../../fleet/history/changes.ts";
 import { isPlacedOn, isSamePlacement } from "../../../fleet/resources/placement.ts";
 import { ruleOf } from "../../../fleet/deployments/removal.ts";
@@ -136,7 +136,7 @@ async function undoCommand(
   }
   const cautions = [
     ...record ? contentWarnings(seen, record, placement) : keptWorkloadWarnings(seen),
-    ...managerWarnings(seen, record ? STAGED[kind].contentNoun : "spec", fleet.store.namespace),
+    ...managerWarnings(seen, record ? STAGED[kind].contentNoun : "spec", fleet.store.id),
   ];
   for (const text of cautions) await note(terminal, `warning: ${text}`);
   if (dryRun) return EXIT.ok;
@@ -399,14 +399,14 @@ function* keptWorkloadWarnings(resource: StagedResource): Iterable<string> {
  *
  * @param contentNoun What the undo replaces
  */
-function* managerWarnings(resource: StagedResource, contentNoun: string, namespace?: string): Iterable<string> {
+function* managerWarnings(resource: StagedResource, contentNoun: string, store: StoreId): Iterable<string> {
   const { kind, metadata: { labels = {} } } = resource;
   const manager = Object.entries(MANAGER_LABELS).find(([label]) => label in labels)?.[1] ??
     labels["app.kubernetes.io/managed-by"];
   const { noun } = STAGED[kind];
   if (manager !== undefined) {
     yield `${manager} manages this ${noun}, and will put the current ${contentNoun} back; revert it in Git as well`;
-  } else if (namespace !== undefined) {
+  } else if (store.kind === "kubernetes") {
     yield `if this ${noun} is applied from Git, revert it there as well, or the current ${contentNoun} comes back`;
   }
 }

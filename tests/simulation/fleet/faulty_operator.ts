@@ -5,6 +5,7 @@
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import type { LivenessBounds } from "../../../fleet/liveness/liveness.ts";
+import { EMBEDDED_STORE, kubernetesStore } from "../../../fleet/ports/resource_store.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "../../../fleet/stores/embedded.ts";
 import { pause } from "../../../lib/async.ts";
 import type { KvBucket } from "../../../lib/bus/port.ts";
@@ -69,7 +70,9 @@ export async function startOperator(
     ...timings,
     bus,
     buckets: { specs: BUCKET_SPECS, fleetSize, replicas: 1 },
-    store: Object.assign(new EmbeddedStore(await bus.bucket(BUCKETS.resources), storeOptions), { namespace }),
+    store: Object.assign(new EmbeddedStore(await bus.bucket(BUCKETS.resources), storeOptions), {
+      id: namespace === undefined ? EMBEDDED_STORE : kubernetesStore(namespace),
+    }),
     groups: groupSource === "bucket" ? new BucketGroupSource({ bus, clock, log: silentLogger }) : deviceSpecGroups,
     foreignWriteSettleMs: 2_000,
     log: silentLogger,
