@@ -125,13 +125,19 @@ export const packagesInTheirPlace: ArchitectureRule = {
     }),
 };
 
+/** An entry file, and everything that it imports, directly or through other files. */
+function reachedFrom(entry: string, graph: SourceGraph): Set<string> {
+  const files = new Map(graph.map((file) => [file.path, file]));
+  const reached = new Set([entry]);
+  for (const path of reached) for (const { target } of files.get(path)?.imports ?? []) reached.add(target);
+  return reached;
+}
+
 /** An upgrade of the NATS packages can break only one file, and the agent carries only their core. */
 export const natsPackagesContained: ArchitectureRule = {
   name: "only nats_core.ts imports a private NATS entry point, and the agent reaches no package but nats-core",
   check: (graph) => {
-    const files = new Map(graph.map((file) => [file.path, file]));
-    const inAgent = new Set(["agent/main.ts"]);
-    for (const path of inAgent) for (const { target } of files.get(path)?.imports ?? []) inAgent.add(target);
+    const inAgent = reachedFrom("agent/main.ts", graph);
     return forEachImport(graph, ({ path }, { specifier, target }) => {
       if (/@nats-io\/.+\/internal$/.test(specifier) && path !== "lib/bus/nats_core.ts") {
         return "a private entry point is imported outside lib/bus/nats_core.ts";
@@ -139,6 +145,19 @@ export const natsPackagesContained: ArchitectureRule = {
       const isOtherPackage = target.startsWith("npm:") && !target.startsWith("npm:@nats-io/nats-core");
       return isOtherPackage && inAgent.has(path) ? "the agent reaches a package" : null;
     });
+  },
+};
+
+/** The updater runs as root, so it trusts no package. That also keeps a NATS client out of it. */
+export const updaterWithoutPackages: ArchitectureRule = {
+  name: "the updater reaches no package",
+  check: (graph) => {
+    const inUpdater = reachedFrom("updater/main.ts", graph);
+    return forEachImport(
+      graph,
+      ({ path }, { target }) =>
+        inUpdater.has(path) && target.startsWith("npm:") ? "the updater reaches a package" : null,
+    );
   },
 };
 
@@ -215,6 +234,7 @@ export const IMPORT_RULES: readonly ArchitectureRule[] = [
   programsStandApart,
   packagesInTheirPlace,
   natsPackagesContained,
+  updaterWithoutPackages,
   packagesByName,
   publicModuleWithoutPackages,
   deprecatedExportsUnused,

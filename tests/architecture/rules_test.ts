@@ -106,6 +106,11 @@ const CASES: readonly Case[] = [
     ],
   },
   {
+    rule: imports.updaterWithoutPackages,
+    bad: [[file("updater/main.ts", ["lib/bus/a.ts"]), file("lib/bus/a.ts", ["npm:@nats-io/nats-core"])]],
+    good: [file("updater/main.ts", ["lib/log.ts"]), file("lib/bus/a.ts", ["npm:@nats-io/nats-core"])],
+  },
+  {
     rule: imports.packagesByName,
     bad: [
       { ...file("a.ts"), imports: [{ specifier: "npm:yaml@2", target: "npm:yaml" }] },
