@@ -26,8 +26,8 @@ device's deployments, reports the device's state, and passes agent upgrades,
 system upgrades and reboots on to fleet-updater.
 
   --config FILE  configuration file (default ${DEFAULT_CONFIG_PATH})
-  --self-test    run the startup checks and print a JSON report, without
-                 changing anything
+  --self-test    check that the agent could start, and print a JSON report,
+                 without changing anything
   --test-login   like --self-test, but only read the configuration and log in to
                  NATS
   --version      print the version

@@ -52,7 +52,7 @@ function packagesOf({ folder, arch }: PackageRequest): Package[] {
       "Depends: libc6 (>= 2.27), systemd (>= 245)",
       "Suggests: harmony-fleet-runtime",
       "Description: updater for Harmony Fleet devices",
-      " Replaces the updater that install.sh set up, after a trial at the next boot.",
+      " Replaces the updater that install.sh set up, after a smoke test at the next boot.",
     ],
     programs: {
       "compiled/fleet-updater": join(folder, "bin", arch, "fleet-updater"),
@@ -71,7 +71,7 @@ function packagesOf({ folder, arch }: PackageRequest): Package[] {
     fields: [
       "Depends: harmony-fleet-updater, libc6 (>= 2.27)",
       "Description: Deno for the script builds of Harmony Fleet",
-      " Replaces the Deno that runs agent and updater, after a trial at the next boot.",
+      " Replaces the Deno that runs agent and updater, after a smoke test at the next boot.",
     ],
     programs: { deno: join(folder, "runtime", arch, "deno") },
     bundled: [],

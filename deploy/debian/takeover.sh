@@ -159,7 +159,7 @@ save_records() {
 }
 
 begin_trial() {
-  blame 'its trial was interrupted'
+  blame 'its smoke test was interrupted'
   echo "$on_trial" >"$RUN/trial"
   mkdir -p "$TRIAL_UNITS"
   for unit in $on_trial; do
@@ -266,7 +266,7 @@ try() {
   save_records
   begin_trial
   watch_trial
-  blame 'it passed its trial, but its files cannot be moved into place'
+  blame 'it passed its smoke test, but its files cannot be moved into place'
   remember passed "$build"
   settle
   rm "$RUN/problem"

@@ -78,7 +78,7 @@ take_lock() {
   umask 077
   exec 9>"$lock_file"
   umask 022
-  flock -n 9 || die 'another install.sh is already running, or a packaged updater is on trial'
+  flock -n 9 || die 'another install.sh is already running, or a packaged updater is in its smoke test'
 }
 
 # The mode of a link in /proc/PID/fd shows how the process has opened the file.

@@ -185,7 +185,7 @@ async function cutAtStep(lab: LabFleet, packages: PackageLab, step: number): Pro
 
 const takeoverCuts: Scenario = {
   name: "package-cuts-takeover",
-  title: "the next boot completes a takeover after a power cut at each of its writes or in its trial",
+  title: "the next boot completes a takeover after a power cut at each of its writes or in its smoke test",
   run: (lab, note) =>
     withPackages(lab, { runtime: RUNTIME }, async (packages) => {
       let step = 0;
