@@ -11,9 +11,10 @@ import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { procBindWarning } from "../../fleet/deployments/proc_bind.ts";
 import { type ContainerFile, packFiles } from "../../lib/packed_files.ts";
 import { decodeManifest } from "../manifest/decode_manifest.ts";
+import { isDefault } from "./defaults.ts";
 import { environmentOf, type SecretOptions } from "./environment.ts";
 import type { Field } from "./field.ts";
-import type { Finding } from "./findings.ts";
+import { type Finding, isWaived } from "./findings.ts";
 import { EXTENSION_KEY, withContainerFields } from "./manifest_fields.ts";
 import { convertMounts, mountsOf } from "./mounts.ts";
 import { checkNetworks, containerNameOf, linksOf, networkOf } from "./network.ts";
@@ -69,6 +70,9 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     notePing(container, service);
     containers.push(withRunnableScripts(container, service));
   }
+  const awaited = containers.flatMap(({ dependsOn }) => dependsOn);
+  const jobs = new Set(awaited.filter(({ condition }) => condition === "completed").map(({ name }) => name));
+  for (const service of services) if (!jobs.has(containerNameOf(service.key))) noteMissingHealthCheck(service);
   for (const [index, container] of containers.entries()) {
     const warning = procBindWarning(container);
     if (warning !== undefined) services[index]?.get("cap_add").warning(warning);
@@ -104,7 +108,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
 function isKept(service: Field, waivers: readonly string[]): boolean {
   if (!service.get("build").isSet || service.get("image").isSet) return true;
   service.get("build").loss("devices build nothing, so the service would be left out; push an image, and name it");
-  if (!waivers.includes("build") && !waivers.includes(`${service.key}.build`)) return true;
+  if (!isWaived(service.get("build"), waivers)) return true;
   service.markHandled();
   return false;
 }
@@ -113,7 +117,7 @@ function dependenciesOf(service: Field, services: readonly Field[], root: Field)
   const links = linksOf(service).map(({ field, name }) => ({ field, name, condition: undefined, isRequired: true }));
   const listed = service.get("depends_on").pairs(/=/, PLAIN_DEPENDENCY).map((field) => {
     if (field.get("restart").read(parseBoolean)) {
-      field.get("restart").note(`a change of ${field.key} does not restart this one`);
+      field.get("restart").note("dependencyRestart", `depends on ${field.key}`);
     }
     const condition = field.get("condition").read((name) => {
       if (!CONDITIONS.has(name)) throw new SyntaxError(`must be one of ${[...CONDITIONS.keys()].join(", ")}`);
@@ -125,8 +129,8 @@ function dependenciesOf(service: Field, services: readonly Field[], root: Field)
   return [...dependencies.values()].flatMap(({ condition, field, isRequired, name }) => {
     const other = services.find(({ key }) => key === name);
     if (other === undefined) {
-      if (!isRequired) field.note(`is left out, since ${name} is`);
-      else if (root.get("services").get(name).isSet) field.loss(`${name} is left out, so nothing would wait for it`);
+      if (!isRequired) return [];
+      if (root.get("services").get(name).isSet) field.loss(`${name} is left out, so nothing would wait for it`);
       else field.error(`${name} is not a service`);
       return [];
     }
@@ -144,13 +148,19 @@ function hasHealthCheck(service: Field): boolean {
   return healthCheckOf(service.get("healthcheck")) !== undefined || service.get(EXTENSION_KEY).get("healthCheck").isSet;
 }
 
+/** Points out a service that leaves its health to the image's own check, which Docker would run. */
+function noteMissingHealthCheck(service: Field): void {
+  if (service.get(EXTENSION_KEY).get("healthCheck").isSet) return;
+  const check = service.get("healthcheck");
+  if (!check.isSet || isDefault(check)) service.note("noHealthCheck");
+}
+
 function labelsOf(service: Field): Record<string, string> {
   const carried = service.get("labels").pairs().filter((field) => {
     if (field.key.startsWith("io.balena.features.")) {
       return field.loss("only balena's supervisor grants this; remove it");
     }
-    return accepts(labels, { [field.key]: field.text() ?? "" }) ||
-      field.note("is left out: it is not a valid label here, and no container could read it");
+    return accepts(labels, { [field.key]: field.text() ?? "" }) || field.note("invalidLabel", field.key);
   });
   return Object.fromEntries(carried.map((field) => [field.key, field.text() ?? ""]));
 }

@@ -55,12 +55,12 @@ function parse(name: string, bytes: Uint8Array): YamlDocument[] {
 function check(name: string, { invisible, problem, value }: YamlDocument, findings: Finding[]): void {
   const pasted = invisible();
   if (pasted !== undefined) {
-    const [place, message] = [`${name}:${pasted.line}`, `has a ${pasted.name}, which is not whitespace in YAML`];
+    const place = `${name}:${pasted.line}`;
     const isRecognized = ["services", "include"].some((key) => Object.hasOwn(value ?? {}, key));
-    if (!isRecognized) throw conversionError(`${place}: ${message}`);
+    if (!isRecognized) throw conversionError(`${place}: has a ${pasted.name}, which is not whitespace in YAML`);
     // The file has an invisible character, but the parser still found `services` or `include`. So only add a note. The
     // character might be harmless, for example in a comment.
-    findings.push({ kind: "note", place, path: [], message });
+    findings.push({ kind: "note", topic: "invisibleCharacter", place, path: [], message: `has a ${pasted.name}` });
   }
   if (problem !== undefined) throw conversionError(`${name}:${problem.line}: ${problem.message}`);
 }

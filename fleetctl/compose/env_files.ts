@@ -27,7 +27,7 @@ export async function readVariables(
   const values = new Map<string, string>();
   for (const place of names ?? ((await statIfPresent(beside))?.isFile ? [beside] : [])) {
     const onUnset = (name: string) =>
-      findings.push({ kind: "note", place, path: [], message: `${name} is not set, so it is empty` });
+      findings.push({ kind: "note", topic: "unsetVariable", place, path: [], message: `pass --env ${name}=VALUE` });
     const read = await readEnvFile(place, { get: (name) => variables.get(name) ?? values.get(name), onUnset, budget });
     for (const [name, value] of read) values.set(name, value);
   }

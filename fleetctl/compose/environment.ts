@@ -58,10 +58,8 @@ export async function environmentOf(service: Field, root: Field, { group, secret
     env.set(name, text);
     if (SECRET_NAME_REGEXP.test(name) && !/^(?:true|false|)$/i.test(text) || containsPassword(text)) {
       const suggested = name.toLowerCase().replaceAll(/[_.]+/g, "-");
-      field.note(
-        `${name} looks like a password, and manifests are not secret; ` +
-          `run '${setCommand(suggested, group)}' and pass --secret ${name}=${suggested}`,
-      );
+      const command = setCommand(suggested, group);
+      field.note("passwordVariable", `run '${command}' and pass --secret ${name}=${suggested}`);
     }
   }
   return { env: Object.fromEntries(env), secrets };
@@ -71,7 +69,7 @@ export async function environmentOf(service: Field, root: Field, { group, secret
 function readProjectVariable(field: Field): string | undefined {
   const { budget, variables } = field.file;
   return budget.spendOnText(variables.get(field.key)) ??
-    field.note(`has no value, so it is not set; pass --env ${field.key}=VALUE`);
+    field.note("valuelessVariable", `pass --env ${field.key}=VALUE`);
 }
 
 function envFileName(item: Field): string {
@@ -106,7 +104,7 @@ function convertSecretMount(item: Field, declared: Field, groups: readonly strin
   const declaration = declared.get(source).markHandled();
   if (!declaration.isSet) item.error(`names ${JSON.stringify(source)}, which is not under the top-level secrets`);
   const name = declaration.get("name").text() ?? source;
-  item.note(`the value stays out of the manifest; deliver it with '${setCommand(name, groups)}'`);
+  item.note("secret", setCommand(name, groups));
   const target = secretTarget(item);
   return { name, target: target === `/run/secrets/${name}` ? undefined : target, ...accessOf(item) };
 }

@@ -7,7 +7,8 @@
  * @module
  */
 import type { Budget } from "./budget.ts";
-import { type Finding, pathText } from "./findings.ts";
+import { type Finding, pathText, type Problem } from "./findings.ts";
+import type { Topic } from "./notes.ts";
 import { interpolate } from "./variables.ts";
 
 export interface ComposeFile {
@@ -177,16 +178,16 @@ export class Field {
   get variables() {
     // An unset variable is normally just a `note`. In `volumes`, it would silently turn `${DATA}/db` into `/db`. So
     // there it is reported as a `loss`, which fails the conversion by default.
-    const kind = this.path[2] === "volumes" ? "loss" : "note";
-    return {
-      budget: this.file.budget,
-      get: (name: string) => this.file.variables.get(name),
-      onUnset: (name: string) => this.#report(kind, `${name} is not set, so it is empty; pass --env ${name}=VALUE`),
-    };
+    const onUnset = (name: string) =>
+      this.path[2] === "volumes"
+        ? this.loss(`${name} is not set, so it is empty; pass --env ${name}=VALUE`)
+        : this.note("unsetVariable", `pass --env ${name}=VALUE`);
+    return { budget: this.file.budget, get: (name: string) => this.file.variables.get(name), onUnset };
   }
 
-  note(message: string): undefined {
-    return this.#report("note", message);
+  /** @param message What sets this note apart from the others of its topic, such as a path or a command */
+  note(topic: Topic, message = ""): undefined {
+    this.findings.push({ kind: "note", topic, place: this.#place(), path: this.path, message });
   }
 
   warning(message: string): undefined {
@@ -238,10 +239,14 @@ export class Field {
     return new Field([...this.path, step], layers, this.findings);
   }
 
-  #report(kind: Finding["kind"], message: string): undefined {
+  #report(kind: Problem["kind"], message: string): undefined {
+    this.findings.push({ kind, place: this.#place(), path: this.path, message });
+  }
+
+  #place(): string {
     const { file, path = [] } = this.layers.at(-1) ?? {};
     const line = this.findings.length < LOCATED_MAX ? file?.lineOf(pathText(path)) : undefined;
-    this.findings.push({ kind, place: [file?.name, line].filter(Boolean).join(":"), path: this.path, message });
+    return [file?.name, line].filter(Boolean).join(":");
   }
 }
 

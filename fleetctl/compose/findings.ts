@@ -3,13 +3,16 @@
  *
  * @module
  */
+import type { Note } from "./notes.ts";
 
-export interface Finding {
+export type Finding = Note | Problem;
+
+export interface Problem {
   /**
    * The severity. A `warning` means that a setting was converted but is risky. A `loss` means that the application
    * would behave differently, and fails the command unless `--waive` accepts it. An `error` always fails the command.
    */
-  readonly kind: "note" | "warning" | "loss" | "error";
+  readonly kind: "warning" | "loss" | "error";
   /** Where the problem is in the Compose project, as `FILE:LINE`. */
   readonly place: string;
   /** The path of the Compose key that has the problem, such as `["services", "web", "ports", 0]`. */
@@ -22,9 +25,14 @@ export interface Finding {
  * Returns the two `--waive` arguments that accept an unsupported Compose setting: one for this occurrence
  * (`web.privileged`), and one for all occurrences (`privileged`).
  */
-export function waiversOf({ path: [section, name, key] }: Finding): [exact: string, general: string] {
+export function waiversOf({ path: [section, name, key] }: Pick<Finding, "path">): [exact: string, general: string] {
   if (section === "services") return [`${name}.${key}`, `${key}`];
   return [typeof name === "string" ? `${section}.${name}` : `${section}`, `${section}`];
+}
+
+/** Whether one of the `--waive` arguments accepts the setting at this path. */
+export function isWaived(setting: Pick<Finding, "path">, waivers: readonly string[]): boolean {
+  return waiversOf(setting).some((key) => waivers.includes(key));
 }
 
 export function pathText(path: Finding["path"]): string {

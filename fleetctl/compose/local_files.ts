@@ -73,7 +73,7 @@ async function readFiles(
     field.file.budget.spendOnText(found.path);
     if (files.length === FILES_MAX) return field.loss(`has more than ${FILES_MAX} files; ${TOO_MUCH}`) ?? [];
     if (!found.info.isFile) {
-      if (found.info.isDirectory) field.note(`${shown} is left out, since it holds no file`);
+      if (found.info.isDirectory) field.note("emptyFolder", shown);
       else field.loss(`${shown} is a link or a special file; replace it with a copy`);
       continue;
     }

@@ -19,7 +19,7 @@ import { containsPassword } from "./environment.ts";
 import type { Field } from "./field.ts";
 import { accessOf, readLocalFiles, statIfPresent } from "./local_files.ts";
 import { isBelow, reportOverlap } from "./nested_mounts.ts";
-import { assignFileOwners, devicePathAdvice, folderOwner, type Owner } from "./owners.ts";
+import { assignFileOwners, folderOwner, noteDevicePath, type Owner } from "./owners.ts";
 import { parseBoolean, parseFileMode, parseMebibytes, parseNumericMode } from "./units.ts";
 
 /** An item of a service's `volumes`. */
@@ -55,6 +55,8 @@ const ENGINE_SOCKET_REGEXP = /\/(?:docker|balena(?:-engine)?)\.sock$/;
  * concern SELinux or macOS, and have no effect on Debian.
  */
 const PLAIN_OPTIONS = ["ro", "rw", "z", "Z", "cached", "delegated", "consistent", "rprivate"];
+/** The options of a tmpfs that are defaults, or that no program depends on. */
+const PLAIN_TMPFS_OPTIONS = ["", "defaults", "rw", "exec", "nosuid", "nodev", "noatime", "relatime", "rprivate"];
 
 /** Parses a service's `volumes`. If two mounts have the same path in the container, the later one wins. */
 export function mountsOf(service: Field): Mount[] {
@@ -62,9 +64,7 @@ export function mountsOf(service: Field): Mount[] {
     field.attempt(() => parseMount(field, service)) ?? []
   );
   const winners = new Map(mounts.map((mount) => [mount.target, mount]));
-  for (const { field, target } of mounts.filter((mount) => winners.get(mount.target) !== mount)) {
-    field.markHandled().note(`is left out, as Compose would: a later mount has the target ${target} too`);
-  }
+  for (const mount of mounts) if (winners.get(mount.target) !== mount) mount.field.markHandled();
   return [...winners.values()];
 }
 
@@ -122,11 +122,9 @@ export async function convertMounts(
   });
   parts.push({ devices: service.get("devices").items().flatMap(deviceOf) });
   const devices = lastByTarget(parts.flatMap(({ devices = [] }) => devices));
-  // If the service mounts hardware devices, `device_cgroup_rules` is redundant and only gets a note. Otherwise the key
+  // Root's grant opens the hardware that a service mounts, so `device_cgroup_rules` is redundant then. Otherwise the key
   // is not touched here, and `reportUnread` later reports it as unsupported.
-  if (devices.length > 0 && service.get("device_cgroup_rules").isSet) {
-    service.get("device_cgroup_rules").note("is not needed: root's grant opens the devices that the service mounts");
-  }
+  if (devices.length > 0) service.get("device_cgroup_rules").markHandled();
   return {
     volumes: parts.flatMap(({ volumes = [] }) => volumes),
     files: lastByTarget(parts.flatMap(({ files = [] }) => files)),
@@ -144,15 +142,15 @@ async function convertMount(mount: Mount, service: Field, context: MountContext)
   if (kind === "local") return await convertLocalMount(mount, service, context);
   if (kind === "device path") return convertDevicePathMount(mount);
   if (kind === "tmpfs") {
-    if (mount.readOnly) field.note("read_only is left out: the container can write to a tmpfs");
+    if (mount.readOnly) field.note("tmpfsOption", `read_only, so the container can write to ${target}`);
     noteCopyUp(field, target);
     const options = field.get("tmpfs");
     const [sizeMiB, mode] = [options.get("size").read(parseMebibytes), options.get("mode").read(parseNumericMode)];
-    return { tmpfs: [defined({ target, sizeMiB, mode })] };
+    return { tmpfs: [defined({ target, sizeMiB: sizeMiB || undefined, mode })] };
   }
   if (source === "") {
     const name = volumeName(context.deployment, "anonymous", service.key + target);
-    field.note(`becomes the named volume ${name}, whose data outlasts the container`);
+    field.note("volume", `the anonymous volume at ${target} becomes ${name}`);
     return convertToVolume(mount, "named", name);
   }
   const declared = context.root.get("volumes").get(source);
@@ -160,12 +158,13 @@ async function convertMount(mount: Mount, service: Field, context: MountContext)
   const external = declared.get("external");
   // A mapping also marks a volume as external, because older Compose files write `external: {name: NAME}`.
   const isExternal = external.isMapping || external.read(parseBoolean);
-  if ((declared.get("driver").text() ?? "local") !== "local") {
+  if ((declared.get("driver").text() || "local") !== "local") {
     declared.get("driver").loss("devices have only local volumes; mount the storage on the device, and name its path");
   }
   const name = (external.isMapping ? external : declared).get("name").text() ??
     (isExternal ? source : `${context.deployment}_${source}`);
-  if (isExternal) external.note(`a device that has no volume ${name} creates an empty one`);
+  if (isExternal) field.note("externalVolume", name);
+  field.note("volume", `${source} becomes ${name}`);
   return convertToVolume(mount, "named", name);
 }
 
@@ -196,11 +195,8 @@ function convertDevicePathMount(mount: Mount): ConvertedMounts {
   if (source.startsWith("/dev/") && !/^\/dev\/(?:shm|log|null)\b/.test(source)) {
     return { devices: [convertDevice(field, source, target)] };
   }
-  if (source === "/etc/timezone") {
-    field.note(
-      "Debian 13 has no /etc/timezone, so the container cannot start there; mount only /etc/localtime, or set TZ",
-    );
-  } else if (!STANDARD_PATH_REGEXP.test(source)) field.note(devicePathAdvice(mount));
+  if (source === "/etc/timezone") field.note("timezone");
+  else if (!STANDARD_PATH_REGEXP.test(source)) noteDevicePath(mount);
   return convertToVolume(mount, "bind", source);
 }
 
@@ -219,13 +215,9 @@ async function convertLocalMount(
   const found = info === undefined ? [] : checkFiles(field, await readLocalFiles(source, target, field, hidden));
   const files = assignFileOwners(found, mount, shown);
   const locals = mounts.filter(({ kind }) => kind === "local");
-  if (files.length > 0 && shown.startsWith("../")) {
-    field.note(`${shown} is outside the project; check that it may be carried`);
-  }
+  if (files.length > 0 && shown.startsWith("../")) field.note("outsideProject", shown);
   if (info?.isDirectory === false) {
-    if (!mount.readOnly) {
-      field.note(`${shown} travels in the manifest, so changes to it do not last; add :ro if there are none`);
-    }
+    if (!mount.readOnly) field.note("lostChanges", shown);
     reportOverlap(mount, locals, "file");
     return { files };
   }
@@ -234,26 +226,20 @@ async function convertLocalMount(
     return field.loss(`${shown} is not in the project; put it there, or name an absolute path on the device`) ?? {};
   }
   reportOverlap(mount, locals, files.length > 0 ? "files" : "nothing");
-  if (files.length > 0) {
-    field.note(`unlike a mounted folder, the files of ${shown} do not hide the image's in ${target}`);
-  }
+  if (files.length > 0) field.note("mountedFolder", `${shown} at ${target}`);
   if (!isWritten) {
-    if (files.length === 0) {
-      field.note(`is left out, since ${shown} has no file to carry; ${target} stays as in the image`);
-    }
+    if (files.length === 0) field.note("emptyFolder", `${shown}, so ${target} stays as in the image`);
     return { files };
   }
   const name = volumeName(deployment, "folder", shown);
   const namesake = folders.get(name) ?? shown;
   if (namesake !== shown) field.loss(`${shown} and ${namesake} would share the volume ${name}; rename one`);
   folders.set(name, namesake);
-  field.note(
-    files.length === 0
-      ? `${shown} becomes the volume ${name}, which starts with what the image has there`
-      : `the files of ${shown} travel in the manifest, so changes to them do not last; ` +
-        `new files are kept in the volume ${name}; ` +
-        (mount.readOnly ? "this service can write there too" : "add :ro if there will be none"),
-  );
+  if (files.length === 0) field.note("volume", `${shown} becomes ${name}, which starts with what the image has there`);
+  else {
+    field.note(mount.readOnly ? "writableReader" : "lostChanges", shown);
+    field.note("volume", `new files in ${shown} go to ${name}`);
+  }
   const owner = folderOwner(mount, mounts, shown);
   // If files are mounted inside the volume, make it writable: runc cannot create their mount points otherwise.
   return {
@@ -275,20 +261,10 @@ function targetsOf(service: Field, mounts: readonly Mount[]): string[] {
 function checkFiles(field: Field, files: ContainerFile[]): ContainerFile[] {
   for (const file of files) {
     const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytesOf(file));
-    if (containsPassword(text)) {
-      field.note(
-        `${file.target} seems to hold a password or key, and manifests are not secret; ` +
-          "mount it under the service's secrets instead; see docs/guides/compose.md#variables-and-passwords",
-      );
-    }
+    if (containsPassword(text)) field.note("passwordFile", file.target);
     // Linux cannot run a script that has a byte order mark before `#!`. A CRLF line ending breaks it too, because the
     // CR becomes part of the interpreter's name.
-    if (/^(?:\uFEFF#!|#![^\n]*\r\n)/.test(text)) {
-      field.note(
-        `${file.target} is a script with Windows line endings or a byte order mark, so it may not run; ` +
-          "save it with LF and without the mark",
-      );
-    }
+    if (/^(?:\uFEFF#!|#![^\n]*\r\n)/.test(text)) field.note("windowsScript", file.target);
   }
   return files;
 }
@@ -322,7 +298,7 @@ async function readConfigFiles(item: Field, root: Field): Promise<ContainerFile[
  */
 function noteCopyUp(field: Field, target: string): void {
   if (/^(?:\/var)?\/(?:tmp|run)(?:\/|$)/.test(target)) return;
-  field.note(`starts with a copy of what the image has in ${target}, and not empty as under Docker`);
+  field.note("filledTmpfs", target);
 }
 
 function parseShortTmpfs(item: Field) {
@@ -331,10 +307,10 @@ function parseShortTmpfs(item: Field) {
   let sizeMiB: number | undefined;
   let mode: string | undefined;
   for (const [name = "", value = ""] of options.split(",").map((option) => option.split("="))) {
-    if (name === "size") sizeMiB = parseMebibytes(value);
+    if (name === "size") sizeMiB = parseMebibytes(value) || undefined;
     else if (name === "mode") mode = parseFileMode(value);
-    else if (name === "noexec") item.note("noexec is left out: programs in a tmpfs can be run");
-    else if (!["", "rw", "exec", "nosuid", "nodev", "noatime"].includes(name)) {
+    else if (name === "noexec") item.note("tmpfsOption", `noexec, so programs in ${target} can be run`);
+    else if (!PLAIN_TMPFS_OPTIONS.includes(name)) {
       item.loss(`the option ${name} has no counterpart in a deployment; a tmpfs takes size and mode`);
     }
   }
@@ -360,6 +336,6 @@ function deviceOf(item: Field) {
 }
 
 function convertDevice(field: Field, source: string, target: string) {
-  field.note(`root must grant it on each device: ${shell`install.sh --allow-device ${source}`}`);
+  field.note("hardware", shell`install.sh --allow-device ${source}`);
   return defined({ source, target: target === source ? undefined : target });
 }

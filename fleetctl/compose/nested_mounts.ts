@@ -46,7 +46,7 @@ export function reportOverlap(
     // are written inside its mounted folder. It also does if that folder is empty, since nothing else would fill it.
     const isNeeded = isInside || carried === "nothing";
     if (isNeeded && serviceOf(writer) !== serviceOf(mount)) mount.field.loss(message);
-    else mount.field.note(message);
+    else mount.field.note("unseenWrites", `${mount.target} ${message}`);
   }
 }
 

@@ -24,13 +24,8 @@ export function networkOf(service: Field, services: readonly Field[]) {
   const aliases = [...new Set(names)].filter((name) => name && name !== containerNameOf(service.key));
   const published = service.get("ports");
   const hasOwnNetwork = networkMode !== "host" && networkMode !== "none";
-  if (!hasOwnNetwork && published.isSet) {
-    published.note(`is left out: it has no effect with network_mode ${networkMode}`);
-  }
   if (networkMode === "host") {
-    service.get("network_mode").note(
-      "if it listens on a port below 1024, root must allow that on each device: install.sh --lowest-port PORT",
-    );
+    service.get("network_mode").note("lowPort", "if it listens on such a port: install.sh --lowest-port PORT");
   }
   return {
     networkMode,
@@ -76,13 +71,14 @@ export function checkNetworks(declared: Field, services: readonly Field[]): void
     if (apart === undefined) continue;
     const [one, other] = service.get("networks").isSet ? [service, apart.service] : [apart.service, service];
     one.get("networks").loss(
-      `a deployment has one network, so ${one.key} and ${other.key} would reach each other; make two deployments`,
+      `a deployment has one network, so ${one.key} and ${other.key} would reach each other; ` +
+        "two deployments would keep them apart, but share only ports that are open to the whole site",
     );
   }
   for (const network of declared.members()) {
     if (!joined.some(({ names }) => names.includes(network.key))) network.markHandled();
     for (const key of ["name", "attachable"]) network.get(key);
-    if ((network.get("driver").text() ?? "bridge") !== "bridge") {
+    if ((network.get("driver").text() || "bridge") !== "bridge") {
       network.get("driver").loss("a deployment's network is a bridge; to be on the site's, use network_mode host");
     }
     if (network.get("enable_ipv6").read(parseBoolean)) {
@@ -97,8 +93,7 @@ function portsOf(field: Field) {
   if (lowest < 1_024) {
     // The note tells the user to skip devices that already allow a lower port, because `--lowest-port` overwrites the
     // device's setting. Raising it from 80 to 443, for example, would break another deployment that uses port 80.
-    const command = shell`install.sh --lowest-port ${lowest}`;
-    field.note(`root must allow low ports on each device, unless it already allows a lower one: ${command}`);
+    field.note("lowPort", shell`install.sh --lowest-port ${lowest}`);
   }
   // Remove duplicates, because a Compose override file can repeat a port.
   return [
@@ -115,11 +110,7 @@ function convertPortRange(item: Field) {
   const [firstOnHost, countOnHost] = isAnyPort ? [first, count] : rangeOf(published);
   if (count > 1 && count !== countOnHost) throw new SyntaxError("has ranges of different lengths");
   if (count > PORTS_MAX) throw new SyntaxError(`has ${count} ports, at most ${PORTS_MAX}; use network_mode host`);
-  if (isAnyPort || countOnHost > count) {
-    item.note(
-      `is published on port ${firstOnHost}, since devices do not pick a free one; name another if that is taken`,
-    );
-  }
+  if (isAnyPort || countOnHost > count) item.note("fixedPort", `is published on port ${firstOnHost}`);
   return Array.from({ length: count }, (_, offset) => ({
     containerPort: first + offset,
     hostPort: firstOnHost + offset,

@@ -9,8 +9,6 @@ import type { ContainerFile } from "../../lib/packed_files.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Field } from "./field.ts";
 
-const GUIDE = "see docs/guides/compose.md#users-other-than-root";
-
 /** One item of a Compose service's `volumes`, with the service's settings that affect who can write to it. */
 interface Mount {
   readonly field: Field;
@@ -48,17 +46,12 @@ export function assignFileOwners(files: ContainerFile[], mount: Mount, shown: st
 }
 
 function fileOwner({ field, hasReadOnlyRoot, user }: Mount, shown: string): Owner {
-  if (hasReadOnlyRoot) {
-    return field.note(`the files from ${shown} cannot be changed with read_only; remove that if they must be`) ?? {};
-  }
+  if (hasReadOnlyRoot) return field.note("readOnlyFiles", shown) ?? {};
   if (user !== undefined && isRoot(user)) return {};
   const owner = ownerOf(user);
   if (owner !== undefined) return owner;
-  field.note(
-    user === undefined
-      ? `only root can write to what comes from ${shown}; if the image runs as another user, set user to its UID:GID`
-      : `${user} cannot write to what comes from ${shown}, which belongs to root; give user as numbers, UID:GID`,
-  );
+  if (user === undefined) field.note("rootsFiles", shown);
+  else field.note("namedUser", `${user} in ${shown}`);
   return {};
 }
 
@@ -70,10 +63,7 @@ function fileOwner({ field, hasReadOnlyRoot, user }: Mount, shown: string): Owne
 export function folderOwner(mount: Mount, mounts: readonly Mount[], shown: string): Owner {
   const own = ownerOf(mount.user);
   if (mount.readOnly || mount.user === undefined || isRoot(mount.user)) return {};
-  if (own === undefined) {
-    return mount.field.note(`${mount.user} may be unable to create files in ${shown}; give user as numbers, UID:GID`) ??
-      {};
-  }
+  if (own === undefined) return mount.field.note("namedUser", `${mount.user} in ${shown}`) ?? {};
   const writers = mounts.filter(({ readOnly, source }) => source === mount.source && !readOnly);
   const first = writers.map(({ user }) => ownerOf(user)).find((owner) => owner !== undefined) ?? own;
   if (first.uid === own.uid) return first;
@@ -83,15 +73,9 @@ export function folderOwner(mount: Mount, mounts: readonly Mount[], shown: strin
   return {};
 }
 
-/** Returns advice on how to prepare a bind-mounted host path on each device, so that the service can use it. */
-export function devicePathAdvice({ readOnly, source, user }: Mount): string {
-  const exists = `${source} must exist on each device`;
-  if (user === undefined || isRoot(user)) {
-    const otherUser = user === undefined && !readOnly ? `; if the image does not run as root, ${GUIDE}` : "";
-    return `${exists}, with access for the agent's user; a named volume needs neither${otherUser}`;
-  }
-  if (readOnly) return `${exists}, and everyone must be able to read it, since user ${user} has another ID there`;
-  const chown = shell`podman unshare chown -R ${/^[\d:]+$/.test(user) ? user : "UID:GID"} ${source}`;
-  return `${exists}, where user ${user} has another ID and cannot write to it; ` +
-    `give it to the agent's user, and run '${chown}' as that user; ${GUIDE}`;
+/** Tells the user how to prepare a bind-mounted host path on each device, so that the service can use it. */
+export function noteDevicePath({ field, readOnly, source, user }: Mount): void {
+  if (user === undefined || isRoot(user)) return field.note("devicePath", source);
+  if (readOnly) return field.note("readableDevicePath", source);
+  field.note("ownedDevicePath", shell`podman unshare chown -R ${/^[\d:]+$/.test(user) ? user : "UID:GID"} ${source}`);
 }

@@ -1,12 +1,13 @@
 /**
  * Points out a service that runs `ping`. Docker grants every container the capability `NET_RAW`, which many builds of
- * `ping` need, and Podman does not.
+ * `ping` need, and Podman does not. On the host's network, the capability does not help a rootless container.
  *
  * @module
  */
 import type { Field } from "./field.ts";
 
 interface Container {
+  readonly networkMode?: string | undefined;
   readonly entrypoint?: string[] | undefined;
   readonly command?: string[] | undefined;
   readonly healthCheck?: { readonly command: string[] } | undefined;
@@ -32,10 +33,11 @@ function runsPing(words: readonly string[]): boolean {
 }
 
 export function notePing(
-  { capabilities, command = [], entrypoint = [], healthCheck }: Container,
+  { capabilities, command = [], entrypoint = [], healthCheck, networkMode }: Container,
   service: Field,
 ): void {
+  if (!runsPing([...entrypoint, ...command]) && !runsPing(healthCheck?.command ?? [])) return;
+  if (networkMode === "host") return service.note("hostNetworkPing");
   const isDecided = [...capabilities.add, ...capabilities.drop].some((name) => name === "NET_RAW" || name === "ALL");
-  if (isDecided || !runsPing([...entrypoint, ...command]) && !runsPing(healthCheck?.command ?? [])) return;
-  service.note("runs ping, which may need the capability NET_RAW that only Docker grants; add 'cap_add: [NET_RAW]'");
+  if (!isDecided) service.note("ping");
 }

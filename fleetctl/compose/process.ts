@@ -12,11 +12,16 @@ import {
   HEALTH_START_MAX_S,
   HEALTH_TIMEOUT_MAX_S,
 } from "../../contracts/core/limits.ts";
+import { isDefault } from "./defaults.ts";
 import type { Field } from "./field.ts";
 import { parseBoolean, parseDecimal, parseMebibytes, parseSeconds, splitCommand } from "./units.ts";
 
 /** Linux capabilities that Compose files add to control the host. A rootless container gets no such control. */
 const HOST_CAPABILITIES = ["SYS_BOOT", "SYS_MODULE", "SYS_NICE", "SYS_RAWIO", "SYS_TIME"];
+/** Linux capabilities that a rootless container has only over a network of its own. */
+const NETWORK_CAPABILITIES = ["NET_ADMIN", "NET_RAW"];
+/** The items of `security_opt` that only spell out Docker's default confinement. */
+const DEFAULT_CONFINEMENT_REGEXP = /^(?:apparmor[:=]docker-default|seccomp[:=]builtin|writable-cgroups[:=]false)$/;
 
 /** Expands a short image name as Docker does: `redis` becomes `docker.io/library/redis:latest`. */
 function qualifyImage(name: string): string {
@@ -34,7 +39,7 @@ function readImage(field: Field): string | undefined {
   const image = field.read((text) => text, (name) => defaulted.add(name));
   if (image && defaulted.size > 0) {
     const flags = Array.from(defaulted, (name) => `--env ${name}=VALUE`).join(" ");
-    field.note(`defaults to ${image}, since your shell's variables are not read; for another image, pass ${flags}`);
+    field.note("defaultImage", `${image}; for another image, pass ${flags}`);
   }
   return image;
 }
@@ -42,13 +47,13 @@ function readImage(field: Field): string | undefined {
 export function programOf(service: Field) {
   const build = service.get("build").markHandled();
   const image = readImage(service.get("image"));
-  if (image && build.isSet) build.note(`devices build nothing; push ${qualifyImage(image)} before you apply`);
+  if (image && build.isSet) build.note("build", qualifyImage(image));
   if (!image && !build.isSet) service.error("has no image");
   return {
     image: qualifyImage(image || "missing"),
     pullPolicy: service.get("pull_policy").read((policy) => {
       if (policy === "always" || policy === "never") return policy;
-      if (policy === "missing" || policy === "if_not_present") return undefined;
+      if (["", "missing", "if_not_present"].includes(policy)) return undefined;
       return service.get("pull_policy").loss("devices pull only for a new container; roll out a new tag instead");
     }),
     ...commandOf(service),
@@ -98,16 +103,15 @@ function restartPolicyOf(service: Field): string | undefined {
   const field = [service.get("deploy").get("restart_policy").get("condition"), service.get("restart")]
     .find(({ isSet }) => isSet);
   if (field === undefined) {
-    service.note(
-      "has no restart, so it gets on-failure; give a server 'restart: always', to start at boot without the agent",
-    );
+    service.note("noRestart");
     // Use `on-failure` as a compromise. Compose's default, `no`, would leave a crashed server down on an unattended
     // device. `always` would repeat a one-off job forever.
     return "on-failure";
   }
-  const [name = "", attempts] = field.text()?.split(":") ?? [];
+  const [name = "", attempts = "0"] = field.text()?.split(":") ?? [];
   if (!RESTART_POLICIES.has(name)) field.error("must be always, unless-stopped, on-failure or no");
-  if (attempts !== undefined) field.loss("restarts cannot be limited to a number; write on-failure alone");
+  // To Docker, 0 attempts mean no limit.
+  if (attempts !== "0") field.loss("restarts cannot be limited to a number; write on-failure alone");
   return RESTART_POLICIES.get(name);
 }
 
@@ -116,6 +120,7 @@ export function healthCheckOf(check: Field) {
   const [form, ...words] = wordsOf(check.get("test"), (line) => ["CMD-SHELL", line]) ?? [];
   if (check.get("disable").read(parseBoolean) || form === "NONE") return void check.markHandled();
   if (form === undefined) {
+    if (isDefault(check)) return void check.markHandled();
     return check.markHandled().loss("the image's own check is not used; copy its command to test");
   }
   if (form !== "CMD" && form !== "CMD-SHELL") check.get("test").error("must begin with CMD, CMD-SHELL or NONE");
@@ -148,8 +153,9 @@ export function resourcesOf(service: Field) {
   deploy.get("mode");
   const reserved = deploy.get("resources").get("reservations");
   for (const field of reserved.members()) {
-    if (field.key === "devices") field.markHandled().loss("devices reserve no GPU; list its nodes under devices");
-    else field.markHandled().note("is left out: devices reserve nothing; set a limit instead");
+    if (isDefault(field.markHandled())) continue;
+    if (field.key === "devices") field.loss("devices reserve no GPU; list its nodes under devices");
+    else field.note("reservation");
   }
   const limits = deploy.get("resources").get("limits");
   const memoryMiB = [limits.get("memory"), service.get("mem_limit")].map((field) => field.read(parseMebibytes)).find(
@@ -169,15 +175,18 @@ export function resourcesOf(service: Field) {
 
 export function rightsOf(service: Field) {
   const readCapability = (item: Field) => item.text()?.toUpperCase().replace(/^CAP_/, "") ?? [];
+  const isOnHostNetwork = service.get("network_mode").text() === "host";
   const add = service.get("cap_add").items().flatMap((item) =>
     [readCapability(item)].flat().filter((name) => {
-      if (HOST_CAPABILITIES.includes(name)) item.note(`${name} gives no power over the device; do that on the host`);
+      if (HOST_CAPABILITIES.includes(name)) item.note("hostCapability", name);
+      if (isOnHostNetwork && NETWORK_CAPABILITIES.includes(name)) item.note("hostNetworkCapability", name);
       return ADDABLE_CAPABILITIES.includes(name) || item.loss(`${name} is not a capability that a container may have`);
     })
   );
   const noNewPrivileges = service.get("security_opt").items().map((item) => {
     const [, name, value = "true"] = /^([^:=]*)(?:[:=](.*))?$/s.exec(item.text() ?? "") ?? [];
     if (name === "no-new-privileges") return item.attempt(() => parseBoolean(value));
+    if (DEFAULT_CONFINEMENT_REGEXP.test(item.text() ?? "")) return undefined;
     return item.loss("containers keep Podman's default confinement; remove it");
   }).findLast((value) => value !== undefined);
   const sysctls = service.get("sysctls").pairs().filter((field) =>

@@ -53,7 +53,7 @@ export async function readProject(options: ProjectOptions, findings: Finding[]):
   for (const key of ["name", "include", "version"]) root.get(key).markHandled();
   const override = options.files.join().replace(/\.ya?ml$/, ".override$&");
   if (options.files.length === 1 && override !== options.files[0] && await statIfPresent(override)) {
-    findings.push({ kind: "note", place: override, path: [], message: "is not read; to merge it, name it as well" });
+    findings.push({ kind: "note", topic: "unreadOverride", place: override, path: [], message: "" });
   }
 
   const profiles = options.profile ?? variables.get("COMPOSE_PROFILES")?.split(",").map((name) => name.trim()) ?? [];
@@ -67,7 +67,7 @@ export async function readProject(options: ProjectOptions, findings: Finding[]):
     const own = service.get("profiles").texts();
     if (own.length === 0 || profiles.includes("*") || own.some((name) => profiles.includes(name))) {
       services.push(service);
-    } else service.markHandled().note(`is left out, as Compose would; to include it, pass --profile ${own[0]}`);
+    } else service.markHandled().note("profile", `--profile ${own[0]}`);
   }
   if (services.length > DEPLOYMENT_CONTAINERS_MAX) {
     throw conversionError(`${all.file.name}: has ${services.length} services, at most ${DEPLOYMENT_CONTAINERS_MAX}`);

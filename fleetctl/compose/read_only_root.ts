@@ -33,14 +33,13 @@ export function withRunnableScripts<C extends Container>(container: C, service: 
   let result = container;
   for (const file of files.filter(({ mode = "0" }) => parseInt(mode, 8) & 0o111)) {
     const [, ...interpreter] = SHEBANG_REGEXP.exec(file.content ?? "") ?? [];
-    const problem = `${file.target} cannot be executed with read_only`;
-    const remedy = `run it through its interpreter, as in 'sh ${file.target}', or put it into the image`;
     if (isProgram(file, entrypoint) && interpreter.length > 0) {
       result = { ...container, entrypoint: [...interpreter.filter(Boolean), ...entrypoint] };
-      field.note(`${problem}, so the entrypoint starts it with ${interpreter[0]}`);
+      field.note("interpreter", `${interpreter[0]} ${file.target}`);
     } else if (isProgram(file, [...entrypoint, ...command]) || isProgram(file, healthCheck?.command ?? [])) {
-      field.loss(`${problem}; ${remedy}`);
-    } else field.note(`${problem}; if the service executes it, ${remedy}`);
+      const remedy = `run it through its interpreter, as in 'sh ${file.target}', or put it into the image`;
+      field.loss(`${file.target} cannot be executed with read_only; ${remedy}`);
+    } else field.note("notExecutable", file.target);
   }
   return result;
 }

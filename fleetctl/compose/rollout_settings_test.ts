@@ -4,7 +4,7 @@ import { fleetctl } from "../../testing/fleetctl/run_command.ts";
 import { inTempDir } from "../../testing/temp_files.ts";
 import { EXIT } from "../errors.ts";
 
-const SERVICES = "services:\n  web: {image: nginx, restart: always}\n";
+const SERVICES = "services:\n  web: {image: nginx, restart: always, healthcheck: {test: ok}}\n";
 const FULL = `x-harmony-fleet:
   groups: [edge, lab]
   selector: {site: "\${SITE:-harbour}", rack: 07, canary: true}

@@ -9,8 +9,9 @@ import { counted } from "../../../fleet/display/format.ts";
 import { printable } from "../../../lib/printable.ts";
 import { collect, collectGroups, parseResourceName } from "../../arguments.ts";
 import { convertCompose, type ConvertOptions } from "../../compose/convert.ts";
-import { type Finding, pathText, waiversOf } from "../../compose/findings.ts";
+import { isWaived, pathText, type Problem, waiversOf } from "../../compose/findings.ts";
 import { EXTENSION_KEY } from "../../compose/manifest_fields.ts";
+import { noteLines } from "../../compose/notes.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { yamlText } from "../../render/output.ts";
 import { note } from "../../render/terminal.ts";
@@ -39,7 +40,7 @@ Examples:
   fleetctl deployment from-compose compose.yaml --name shop --group edge --env TAG=1.4 --waive web.privileged
   fleetctl deployment from-compose compose.yaml --name shop --group edge --secret DB_PASSWORD=shop-db`;
 
-const LEVELS = { note: "note", warning: "warning", loss: "error", error: "error" } as const;
+const LEVELS = { warning: "warning", loss: "error", error: "error" } as const;
 
 export function addFromCompose(deployment: Command, runner: CommandRunner): void {
   const command = deployment.command("from-compose");
@@ -89,14 +90,17 @@ async function fromComposeCommand(options: ConvertOptions, { terminal }: Fleetct
   const { findings, manifest } = await convertCompose(options);
   findings.sort((one, other) => one.place.localeCompare(other.place, "en", { numeric: true }));
   const { waive = [] } = options;
-  const isWaived = (finding: Finding) =>
-    finding.kind === "loss" && waiversOf(finding).some((key) => waive.includes(key));
-  const isFatal = (finding: Finding) => LEVELS[finding.kind] === "error" && !isWaived(finding);
-  const linesOf = (some: Finding[]) => [...new Set(some.map((finding) => findingLine(finding, isWaived(finding))))];
-  // Print errors last, so that warnings do not scroll them out of view.
-  const errors = linesOf(findings.filter(isFatal));
-  await terminal.err([...linesOf(findings.filter((finding) => !isFatal(finding))), ...errors].join(""));
-  const used = findings.filter(isWaived).flatMap(waiversOf);
+  const problems = findings.filter((finding) => finding.kind !== "note");
+  const isAccepted = (problem: Problem) => problem.kind === "loss" && isWaived(problem, waive);
+  const isFatal = (problem: Problem) => LEVELS[problem.kind] === "error" && !isAccepted(problem);
+  const linesOf = (some: Problem[]) => [...new Set(some.map((problem) => problemLine(problem, isAccepted(problem))))];
+  const warnings = linesOf(problems.filter((problem) => !isFatal(problem)));
+  const notes = noteLines(findings.filter((finding) => finding.kind === "note"));
+  const errors = linesOf(problems.filter(isFatal));
+  // Print errors last, so that notes do not scroll them out of view.
+  const blocks = [warnings, notes, errors].filter((lines) => lines.length > 0);
+  await terminal.err(blocks.map((lines) => lines.map((line) => `${printable(line)}\n`).join("")).join("\n"));
+  const used = problems.filter(isAccepted).flatMap(waiversOf);
   for (const key of waive.filter((key) => !used.includes(key))) {
     await note(terminal, `warning: --waive ${key} waives nothing`);
   }
@@ -108,9 +112,9 @@ async function fromComposeCommand(options: ConvertOptions, { terminal }: Fleetct
   return EXIT.ok;
 }
 
-function findingLine(finding: Finding, isWaived: boolean): string {
-  const { kind, message, path, place } = finding;
-  const level = isWaived ? "waived" : LEVELS[kind];
-  const way = kind === "loss" && !isWaived ? ` (or pass --waive ${waiversOf(finding)[0]})` : "";
-  return `${printable([place, level, pathText(path), message + way].filter(Boolean).join(": "))}\n`;
+function problemLine(problem: Problem, isAccepted: boolean): string {
+  const { kind, message, path, place } = problem;
+  const level = isAccepted ? "waived" : LEVELS[kind];
+  const way = kind === "loss" && !isAccepted ? ` (or pass --waive ${waiversOf(problem)[0]})` : "";
+  return [place, level, pathText(path), message + way].filter(Boolean).join(": ");
 }

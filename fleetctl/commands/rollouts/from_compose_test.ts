@@ -1,47 +1,12 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { randomBytes } from "node:crypto";
-import { dirname } from "node:path";
 import { FILE_MAX_CHARS, GZIP_FILE_MAX_BYTES } from "../../../contracts/containers/container_settings.ts";
 import { bytesOf, unpackFiles } from "../../../lib/packed_files.ts";
-import { fleetctl } from "../../../testing/fleetctl/run_command.ts";
-import { inTempDir } from "../../../testing/temp_files.ts";
+import { convert, converted, convertFile, type Files, noted, web } from "../../../testing/fleetctl/compose_projects.ts";
 import { EXIT } from "../../errors.ts";
-import { readManifest } from "../../manifest/read_manifest.ts";
 
-type Files = Record<string, string | Uint8Array>;
-
-async function convertFile(line: string) {
-  const { code, err, out } = await fleetctl(`deployment from-compose ${line} --name shop --group edge`);
-  if (code !== EXIT.ok) assertEquals(out, "");
-  const { inputs: [first], problems } = readManifest("-", new TextEncoder().encode(out));
-  if (code === EXIT.ok) assertEquals(problems, []);
-  return { code, err, containers: first?.input.kind === "FleetDeployment" ? first.input.spec.podmanV0.containers : [] };
-}
-
-/** In `flags`, `@` stands for the project's folder. */
-async function convert(compose: string, files: Files = {}, flags = "") {
-  let result = { code: -1, err: "", containers: [] } as Awaited<ReturnType<typeof convertFile>>;
-  await inTempDir(async (dir) => {
-    for (const [name, content] of Object.entries({ "compose.yaml": compose, ...files })) {
-      await Deno.mkdir(dirname(`${dir}/${name}`), { recursive: true });
-      const bytes = typeof content === "string" ? new TextEncoder().encode(content) : content;
-      await Deno.writeFile(`${dir}/${name}`, bytes, { mode: name.endsWith(".sh") ? 0o700 : 0o600 });
-    }
-    result = await convertFile(`${dir}/compose.yaml ${flags.replaceAll("@", dir)}`);
-  });
-  return result;
-}
-
-/** A project whose one service has these keys. */
-function web(keys: string, rest = ""): string {
-  return `services:\n  web: {image: nginx, restart: always, ${keys}}\n${rest}`;
-}
-
-async function converted(compose: string, files: Files = {}, flags = "") {
-  const { containers: [first, ...others], err } = await convert(compose, files, flags);
-  assert(first !== undefined, err);
-  return { first, others, err };
-}
+/** Keeps the note about a missing health check away. */
+const NO_CHECK = "healthcheck: {disable: true}";
 
 Deno.test("from-compose converts the example as the guide does", async () => {
   const { containers: [broker, meter], err } = await convertFile(
@@ -61,8 +26,8 @@ Deno.test("from-compose converts the example as the guide does", async () => {
   assertEquals(files?.map(({ target }) => target), ["/meter.sh", "/www/index.html"]);
   assertEquals(broker?.secrets, [{ name: "mqtt-login" }]);
   assertStringIncludes(broker?.healthCheck?.command[2] ?? "", "mqtt://$(cat /run/secrets/mqtt-login)@");
-  assertStringIncludes(err, "compose.yaml:23: note: services.meter.devices[0]: root must grant it");
-  assertStringIncludes(err, "unless it already allows a lower one: install.sh --lowest-port 80");
+  assertStringIncludes(err, "compose.yaml:23: meter: install.sh --allow-device /dev/ttyUSB0\n");
+  assertEquals(noted(err, "unless it already allows a lower one"), ["page: install.sh --lowest-port 80"]);
 });
 
 Deno.test("from-compose carries over how a program runs", async () => {
@@ -71,7 +36,8 @@ Deno.test("from-compose carries over how a program runs", async () => {
     stop_grace_period: 20s, shm_size: 1g, mem_limit: 256m, deploy: {replicas: 1, resources: {limits: {cpus: 0.5}}},
     ulimits: {nproc: 64, nofile: {soft: 1024, hard: 4096}}, cap_add: [cap_net_admin], cap_drop: [ALL], read_only: yes,
     security_opt: [no-new-privileges], sysctls: [net.core.somaxconn=512], tmpfs: "/run:size=8m,mode=755",
-    extra_hosts: ["host:host-gateway", "six=[::1]"], labels: [tier=front], privileged: false, x-own: 1`));
+    extra_hosts: ["host:host-gateway", "six=[::1]"], labels: [tier=front], privileged: false, x-own: 1,
+    ${NO_CHECK}`));
   assertEquals(err, "");
   assertEquals(first, {
     name: "web",
@@ -142,8 +108,8 @@ Deno.test("from-compose ranks variables as Compose does, and keeps numbers as wr
     PASSED: "flag",
     E: "",
   });
-  assertStringIncludes(err, "environment.ABSENT: has no value");
-  assertStringIncludes(err, "UNSET is not set");
+  assertEquals(noted(err, "have no value"), ["web: pass --env ABSENT=VALUE"]);
+  assertEquals(noted(err, "are not set"), ["web: pass --env UNSET=VALUE"]);
 });
 
 Deno.test("from-compose merges anchors, extends and override files, and follows profiles", async () => {
@@ -163,7 +129,7 @@ services:
   assertEquals([first.env, first.ports?.map(({ hostPort }) => hostPort)], [{ A: "1", B: "$2" }, [80, 81]]);
   assertEquals(first.files, [{ target: "/conf", content: "beside the base" }]);
   assertEquals([first.volumes, others], [[{ type: "bind", source: "/new", target: "/data" }], []]);
-  assertStringIncludes(err, "pass --profile debug");
+  assertEquals(noted(err, "pass its profile"), ["debug: --profile debug"]);
   assertEquals((await converted(compose, files, "--profile debug")).others[0]?.env, first.env);
 });
 
@@ -225,7 +191,7 @@ services:
   );
   assertEquals([first.ports, first.env, first.user], [[{ containerPort: 80, hostPort: 8080 }], { B: "2" }, "app"]);
   assertEquals([first.capabilities, others], [{ add: ["CHOWN", "SYS_TIME"] }, []]);
-  assertStringIncludes(err, "site.yaml:12: note: services.web.cap_add[1]");
+  assertStringIncludes(err, "site.yaml:12: web: SYS_TIME");
 });
 
 Deno.test("from-compose reads an included project with its own folder and variables", async () => {
@@ -280,7 +246,7 @@ Deno.test("from-compose carries no file into a read-only volume, where runc coul
   assertEquals((await converted(compose)).first.volumes?.[0]?.readOnly, true);
   const { err, first } = await converted(compose, { "out/index": "a" });
   assertEquals([first.files?.[0]?.target, first.volumes?.[0]?.readOnly], ["/in/index", undefined]);
-  assertStringIncludes(err, "shop_folder_out; this service can write there too");
+  assertEquals(noted(err, "despite :ro"), ["web: ./out"]);
 });
 
 Deno.test("from-compose lets a deeper mount hide the files of a folder, in whichever order they are listed", async () => {
@@ -294,24 +260,24 @@ Deno.test("from-compose lets a deeper mount hide the files of a folder, in which
 Deno.test("from-compose notes each mount that is left out or means something else", async () => {
   const files = { "conf/a": "a", "conf/sub/b": "b", "empty/.gitkeep": "" };
   const job = (volumes: string) => `  job: {image: a, volumes: [${volumes}]}`;
-  const notes: [volumes: string, message: string, rest?: string][] = [
-    ["./conf:/conf:ro", "the files of ./conf do not hide the image's in /conf"],
-    ["./conf:/conf", "the files of ./conf do not hide the image's in /conf"],
-    ["./empty:/conf.d:ro", "is left out, since ./empty has no file to carry"],
-    ["/a:/data, /b:/data/", "a later mount has the target /data too"],
-    ["/cache", "becomes the named volume shop_anonymous_web_cache"],
-    ["/tmp/cache:/cache", "/tmp/cache must exist on each device"],
-    ["{type: tmpfs, target: /run, read_only: true}", "read_only is left out"],
-    ["{type: tmpfs, target: /cache}", "starts with a copy of what the image has in /cache"],
-    ["./data:/data, ./data/logs:/logs", "would not show what web writes to /logs"],
-    ["./data/logs:/logs, ./data:/data", "would not show what web writes to /data"],
-    ["./conf/sub:/sub:ro", "would not show what job writes to /conf", job("./conf:/conf")],
-    ["./conf/a:/a:ro", "would not show what job writes to /b", job("./conf/a:/b")],
+  const notes: [volumes: string, topic: string, message: string, rest?: string][] = [
+    ["./conf:/conf:ro", "do not hide the image's", "./conf at /conf"],
+    ["./conf:/conf", "do not hide the image's", "./conf at /conf"],
+    ["./conf:/conf", "Move from Docker Compose", "new files in ./conf go to shop_folder_conf"],
+    ["./empty:/conf.d:ro", "no file to carry", "./empty, so /conf.d stays as in the image"],
+    ["/cache", "Move from Docker Compose", "at /cache becomes shop_anonymous_web_cache"],
+    ["db:/db", "Move from Docker Compose", "db becomes shop_db", "volumes: {db: null}"],
+    ["/tmp/cache:/cache", "must exist on each device", "/tmp/cache"],
+    ["{type: tmpfs, target: /run, read_only: true}", "of a tmpfs are left out", "read_only"],
+    ["{type: tmpfs, target: /cache}", "starts with a copy of what the image has", "/cache"],
+    ["./data:/data, ./data/logs:/logs", "overlap", "/data would not show what web writes to /logs"],
+    ["./data/logs:/logs, ./data:/data", "overlap", "/logs would not show what web writes to /data"],
+    ["./conf/sub:/sub:ro", "overlap", "/sub would not show what job writes to /conf", job("./conf:/conf")],
+    ["./conf/a:/a:ro", "overlap", "/a would not show what job writes to /b", job("./conf/a:/b")],
   ];
-  for (const [volumes, message, rest] of notes) {
+  for (const [volumes, topic, message, rest] of notes) {
     const { err } = await converted(web(`volumes: [${volumes}]`, rest), files, "--waive job.volumes");
-    const own = err.split("\n").filter((line) => line.includes("note: services.web.volumes[0]"));
-    assertStringIncludes(own.join("\n"), message);
+    assertStringIncludes(noted(err, topic).join("\n"), message);
   }
   const { err } = await converted(web("volumes: [./data:/data, ./data/logs:/data/logs]", job("./data/logs:/logs")));
   assert(!err.includes("would not show"), err);
@@ -329,8 +295,8 @@ Deno.test("from-compose only notes an override file that was not named, and a pa
     "compose.override.yaml": web("user: b"),
   });
   assertEquals(first.user, "a");
-  assertStringIncludes(err, "compose.yaml:3: note: has a no-break space");
-  assertStringIncludes(err, "compose.override.yaml: note: is not read");
+  assertStringIncludes(err, "compose.yaml:3: has a no-break space");
+  assertStringIncludes(err, "is not read; to merge it, name it as well\n  compose.override.yaml\n");
 });
 
 Deno.test("from-compose packs a folder that would not fit otherwise", async () => {
@@ -367,16 +333,19 @@ Deno.test("from-compose gives what a service may write to its user, or says why 
   for (
     const [keys, message, rest] of [
       [volumes, "if the image runs as another user, set user"],
-      [`user: node, ${volumes}`, "node cannot write to what comes from ./data"],
-      [`user: node, volumes: ["./new:/new"]`, "node may be unable to create files in ./new"],
-      [`user: 7, read_only: true, ${volumes}`, "the files from ./data cannot be changed with read_only"],
+      [`user: node, ${volumes}`, "web: node in ./data"],
+      [`user: node, volumes: ["./new:/new"]`, "web: node in ./new"],
+      [
+        `user: 7, read_only: true, ${volumes}`,
+        "with read_only; remove that if they must be\n  compose.yaml:2: web: ./data",
+      ],
       [
         `user: 7, ${volumes}`,
         "user 8 cannot create files in ./new",
         `  job: {image: a, user: 8, volumes: ["./new:/n"]}`,
       ],
-      [`user: "7:8", volumes: ["/srv/data:/data"]`, "run 'podman unshare chown -R 7:8 /srv/data'"],
-      [`user: 7, volumes: ["/srv/data:/data:ro"]`, "everyone must be able to read it"],
+      [`user: "7:8", volumes: ["/srv/data:/data"]`, "web: podman unshare chown -R 7:8 /srv/data"],
+      [`user: 7, volumes: ["/srv/data:/data:ro"]`, "everyone must be able to read them"],
     ] as const
   ) {
     assertStringIncludes((await convert(web(keys, rest), files)).err, message);
@@ -395,7 +364,7 @@ Deno.test("from-compose starts a script through its interpreter if the root is r
 });
 
 Deno.test("from-compose says nothing about a port unless root may have to allow it", async () => {
-  assertEquals((await converted(web(`ports: ["8080:80"]`))).err, "");
+  assertEquals((await converted(web(`ports: ["8080:80"], ${NO_CHECK}`))).err, "");
   assertStringIncludes((await converted(web("network_mode: host"))).err, "install.sh --lowest-port PORT");
 });
 
@@ -413,9 +382,12 @@ Deno.test("from-compose points out passwords without repeating them, and reads n
     name: "token",
     env: "TOKEN",
   }]);
-  assertEquals(err.match(/\S+(?= looks like a| seems to hold a)/g), ["DB_PASSWORD", "URL", "/app.ini"]);
+  assertEquals(noted(err, "look like passwords").map((line) => /--secret (\w+)/.exec(line)?.[1]), [
+    "DB_PASSWORD",
+    "URL",
+  ]);
+  assertEquals(noted(err, "mount them under the service's secrets instead"), ["web: /app.ini"]);
   assertStringIncludes(err, "fleetctl secret set db-password --group edge");
-  assertStringIncludes(err, "mount it under the service's secrets instead");
   assert(!err.includes("hunter2"));
 });
 
@@ -427,7 +399,7 @@ Deno.test("from-compose points out scripts that were saved on Windows, and carri
     "bin/settings.ini": "\uFEFF[a]\r\nb = 1\r\n",
   };
   const { first, err } = await converted(web(`volumes: ["./bin:/app:ro"]`), files);
-  assertEquals(err.match(/\S+(?= is a script with Windows line endings)/g), ["/app/bom.sh", "/app/crlf.sh"]);
+  assertEquals(noted(err, "Windows line endings"), ["web: /app/bom.sh", "web: /app/crlf.sh"]);
   assertEquals(first.files?.map(({ content }) => content), Object.values(files));
 });
 
@@ -476,6 +448,7 @@ Deno.test("from-compose fails on a key that changes the stack, until it is waive
     ["networks: [front]", "web.networks", "web and db would reach each other", other],
     ["networks: {lan: {ipv4_address: 10.0.0.2}}", "web.networks", "Podman chooses"],
     ["networks: [lan]", "networks.lan", "can always reach the outside", "networks: {lan: {internal: true}}"],
+    ["networks: [lan]", "networks.lan", "open to the whole site", "networks: {lan: {external: true}}"],
     ["depends_on: {db: {condition: service_healthy}}", "web.depends_on", "give db a healthcheck", other],
     ["", "own.build", "would be left out", "  own: {build: .}"],
   ];
@@ -490,7 +463,7 @@ Deno.test("from-compose fails on a key that changes the stack, until it is waive
 Deno.test("from-compose names the cause of a wrong file, which no waiver excuses", async () => {
   const wrong: [compose: string, message: string][] = [
     ["web:\n  image: nginx", "has no services"],
-    ["services:\n  web:\n  \u00a0\u00a0image: nginx", "compose.yaml:3: note: has a no-break space"],
+    ["services:\n  web:\n  \u00a0\u00a0image: nginx", "compose.yaml:3: has a no-break space"],
     ["services: {web: {}}", "services.web: has no image"],
     [web("ports: ['1-2:1-3']"), "compose.yaml:2: error: services.web.ports[0]: has ranges of different lengths"],
     [web("ports: ['70000:80']"), "services.web: in the manifest, ports[0].hostPort: is 70000"],
@@ -605,18 +578,28 @@ Deno.test("from-compose names NET_RAW where a service runs ping, and grants it o
   }
 });
 
+Deno.test("from-compose says that NET_ADMIN and NET_RAW have no power on the host's network, and keeps them", async () => {
+  const rights = "cap_add: [NET_ADMIN, cap_net_raw, CHOWN]";
+  const { err, first } = await converted(web(`network_mode: host, ${rights}`));
+  assertEquals(noted(err, "no power on the host's network"), ["web: NET_ADMIN", "web: NET_RAW"]);
+  assertEquals(first.capabilities, { add: ["NET_ADMIN", "NET_RAW", "CHOWN"] });
+  assertEquals((await converted(web(`${rights}, ${NO_CHECK}`))).err, "");
+  const pinging = await converted(web("network_mode: host, command: ping gateway"));
+  assertEquals(noted(pinging.err, "ping fail on the host's network"), ["web"]);
+  assert(!pinging.err.includes("NET_RAW"), pinging.err);
+});
+
 Deno.test("from-compose notes a mount of /etc/timezone, but not of /etc/localtime", async () => {
-  const notes = async (path: string) => (await converted(web(`volumes: ["${path}:${path}:ro"]`))).err;
-  assertStringIncludes(await notes("/etc/timezone"), "note: services.web.volumes[0]: Debian 13 has no /etc/timezone");
+  const notes = async (path: string) => (await converted(web(`volumes: ["${path}:${path}:ro"], ${NO_CHECK}`))).err;
+  assertEquals(noted(await notes("/etc/timezone"), "Debian 13 has no /etc/timezone"), ["web"]);
   assertEquals(await notes("/etc/localtime"), "");
 });
 
 Deno.test("from-compose notes an image that comes from a variable's default", async () => {
-  const compose = 'services:\n  web: {image: "app:${TAG:-latest}", restart: "${RESTART:-always}"}';
+  const compose = 'services:\n  web: {image: "app:${TAG:-latest}", restart: "${RESTART:-always}", ' + `${NO_CHECK}}`;
   for (const files of [{}, { ".env": "TAG=" }]) {
     const { err } = await converted(compose, files);
-    assertStringIncludes(err, "note: services.web.image: defaults to app:latest");
-    assertStringIncludes(err, "pass --env TAG=VALUE\n");
+    assertEquals(noted(err, "a variable's default"), ["web: app:latest; for another image, pass --env TAG=VALUE"]);
   }
   assertEquals((await converted(compose, {}, "--env TAG=1.1")).err, "");
   assertEquals((await converted(compose, { ".env": "TAG=1.1" })).err, "");
