@@ -9,6 +9,7 @@
 import { Buffer } from "node:buffer";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { decodeError, parseJson } from "../contracts/core/codec.ts";
+import { type Checkout, checkTargets } from "../contracts/containers/checkout.ts";
 import { firstRepeated } from "../contracts/containers/container_formats.ts";
 import { containerFiles, GZIP_FILE_MAX_BYTES } from "../contracts/containers/container_settings.ts";
 import { type FleetError, isFleetError } from "../contracts/core/errors.ts";
@@ -61,6 +62,21 @@ export function filesOf(
   return all;
 }
 
+/**
+ * All files of a volume's `checkout`, packed or not.
+ *
+ * @param prefix What precedes the names of the checkout's members in an error
+ * @throws {FleetError} `E_DECODE`
+ */
+export function checkoutFilesOf(checkout: Checkout, prefix = ""): ContainerFile[] {
+  const path = `${prefix}packedFiles`;
+  const all = filesOf(checkout, prefix);
+  checkTargets(all, path);
+  const owned = all.find(({ gid, uid }) => (uid ?? gid) !== undefined);
+  if (owned !== undefined) throw decodeError(path, `gives ${owned.target} a uid or gid; set them on the volume`);
+  return all;
+}
+
 /** Compresses bytes with gzip and encodes them in base64, as a file's `gzip` field needs. */
 export function gzipText(bytes: Uint8Array): string {
   return gzipSync(bytes, { level: 9 }).toString("base64");
@@ -85,12 +101,20 @@ export function bytesOf({ base64, content = "", gzip, target }: ContainerFile, p
 export function packedFileProblems({ containers }: PodmanV0, path: string): FleetError[] {
   return containers.flatMap((container, index) => {
     try {
-      filesOf(container, `${path}.containers[${index}].`);
-      container.files?.forEach((file, at) => bytesOf(file, `${path}.containers[${index}].files[${at}].gzip`));
+      const prefix = `${path}.containers[${index}].`;
+      checkUnpacking(container, prefix, filesOf);
+      for (const [at, { checkout = {} }] of (container.volumes ?? []).entries()) {
+        checkUnpacking(checkout, `${prefix}volumes[${at}].checkout.`, checkoutFilesOf);
+      }
       return [];
     } catch (error) {
       if (!isFleetError(error)) throw error;
       return [error];
     }
   });
+}
+
+function checkUnpacking(holder: Parameters<typeof filesOf>[0], prefix: string, unpack: typeof filesOf): void {
+  unpack(holder, prefix);
+  holder.files?.forEach((file, at) => bytesOf(file, `${prefix}files[${at}].gzip`));
 }

@@ -51,6 +51,7 @@ const KEYWORDS: Readonly<Record<string, JsonSchema>> = {
     ],
   },
   "can have uid and gid only with type named": { if: is("type", "bind"), then: hasNone("uid", "gid") },
+  "can have checkout only with type named": { if: is("type", "bind"), then: hasNone("checkout") },
   "must not have env together with target, mode, uid or gid": {
     if: has("env"),
     then: hasNone("target", "mode", "uid", "gid"),

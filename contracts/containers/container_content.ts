@@ -5,6 +5,7 @@
  * @module
  */
 import { canonicalJson } from "../core/canonical_json.ts";
+import type { Checkout } from "./checkout.ts";
 import { type ContainerSettings, FILE_MODE_DEFAULT, SECRET_MODE_DEFAULT } from "./container_settings.ts";
 import { defined } from "../core/defined.ts";
 import {
@@ -22,6 +23,7 @@ export interface ContentVolume {
   readonly readOnly: boolean;
   readonly uid?: number;
   readonly gid?: number;
+  readonly checkout?: Checkout;
 }
 
 interface ContentPort {
@@ -93,7 +95,7 @@ export function containerContent(container: WorkloadContainer): ContainerContent
       source: volume.source,
       target: volume.target,
       readOnly: volume.readOnly ?? false,
-      ...defined({ uid: volume.uid, gid: volume.gid }),
+      ...defined({ uid: volume.uid, gid: volume.gid, checkout: volume.checkout && checkoutContent(volume.checkout) }),
     })),
     restartPolicy: container.restartPolicy ?? "always",
     stopTimeoutS: container.stopTimeoutSeconds ?? CONTAINER_STOP_DEFAULT_S,
@@ -101,6 +103,10 @@ export function containerContent(container: WorkloadContainer): ContainerContent
     ...limitsHealthAndSecrets(container),
     ...settingsContent(container),
   };
+}
+
+function checkoutContent({ files, packedFiles }: Checkout): Checkout {
+  return defined({ files: unlessEmpty(files?.map((file) => ({ mode: FILE_MODE_DEFAULT, ...file }))), packedFiles });
 }
 
 /**
@@ -162,6 +168,7 @@ function settingsContent(container: WorkloadContainer): ContainerSettings {
     ulimits: unlessEmpty(ulimits),
     workingDir,
     stopSignal,
+    init: container.init || undefined,
   });
 }
 

@@ -61,6 +61,13 @@ export const deviceTarget = text({
   pattern: new RegExp(`^${DEVICE_SEGMENTS}$`),
 });
 
+/** The parent folders of a path, nearest first, without the root. */
+export function parentsOf(path: string): string[] {
+  const parents: string[] = [];
+  for (let end = path.lastIndexOf("/"); end > 0; end = path.lastIndexOf("/", end - 1)) parents.push(path.slice(0, end));
+  return parents;
+}
+
 /** The index of the first item that repeats an earlier one. Undefined if all items differ. */
 export function firstRepeated(items: readonly string[]): number | undefined {
   const index = items.findIndex((item, at) => items.indexOf(item) !== at);

@@ -5,6 +5,7 @@
  */
 import {
   decodeError,
+  type Decoder,
   flag,
   integer,
   list,
@@ -101,7 +102,7 @@ const hostName = (maxChars: number) =>
  */
 const mode = text({ what: 'an octal mode in quotes, such as "0644"', maxChars: 4, pattern: /^[01]?[0-7]{3}$/ });
 const base64 = text({ what: "base64 on one line", maxChars: FILE_MAX_CHARS, pattern: /^[A-Za-z0-9+/]+={0,2}$/ });
-const paddedBase64 = withRules(
+export const paddedBase64 = withRules(
   refined(base64, (value, path) => {
     if (value.length % 4 !== 0) throw decodeError(path, "is incomplete: the length of base64 is a multiple of 4");
     return value;
@@ -128,8 +129,8 @@ export function fileAccess(defaultMode: string) {
   };
 }
 
-const fileShape = object({
-  target: described("The file's path in the container. It may lie inside a volume.", mountTarget),
+/** The three ways to give a file's content. */
+export const FILE_CONTENT = {
   content: described(
     "The content, as text. An empty file gets one line break.",
     optional(text({ what: "text", maxChars: FILE_MAX_CHARS, minChars: 0 })),
@@ -139,20 +140,27 @@ const fileShape = object({
     `The content, compressed with gzip, in base64. It may expand to ${GZIP_FILE_MAX_BYTES} bytes.`,
     optional(base64),
   ),
-  ...fileAccess(FILE_MODE_DEFAULT),
-});
+};
 const ONE_CONTENT = "must have exactly one of content, base64 and gzip";
-const file = withRules(
-  refined(fileShape, (value, path) => {
+
+/** Makes the decoder of a file require exactly one of {@link FILE_CONTENT}. */
+export function withOneContent<File extends ObjectOf<typeof FILE_CONTENT>>(shape: Decoder<File>): Decoder<File> {
+  const checked = refined(shape, (value, path) => {
     const contents = [value.content, value.base64, value.gzip].filter((content) => content !== undefined);
     if (contents.length !== 1) throw decodeError(path, ONE_CONTENT);
     return value;
-  }),
-  {
+  });
+  return withRules(checked, {
     rule: "has(self.gzip) ? !has(self.content) && !has(self.base64) : has(self.content) != has(self.base64)",
     message: ONE_CONTENT,
-  },
-);
+  });
+}
+
+const file = withOneContent(object({
+  target: described("The file's path in the container. It may lie inside a volume.", mountTarget),
+  ...FILE_CONTENT,
+  ...fileAccess(FILE_MODE_DEFAULT),
+}));
 /** Decodes `files`, and what `packedFiles` unpacks to. */
 export const containerFiles = list(file, FILES_MAX);
 
@@ -294,6 +302,11 @@ export const CONTAINER_SETTINGS = {
   stopSignal: described(
     "The signal that stops it. Defaults to the image's, or SIGTERM.",
     optional(oneOf(Object.keys(STOP_SIGNALS))),
+  ),
+  init: described(
+    "Whether a small first process runs the command, passes signals on to it, and reaps orphaned processes. " +
+      "Default false. The device needs the package catatonit.",
+    optional(flag),
   ),
 };
 export type ContainerSettings = ObjectOf<typeof CONTAINER_SETTINGS>;

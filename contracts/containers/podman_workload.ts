@@ -17,6 +17,7 @@ import {
   refined,
   text,
 } from "../core/codec.ts";
+import { checkout, checkSharedCheckouts } from "./checkout.ts";
 import { checkContainer, checkDependencies, CONTAINER_RULES, DEPENDENCY_RULE } from "./container_conflicts.ts";
 import { containerName, containerPath, environmentName, firstRepeated, NO_DOT_SEGMENTS } from "./container_formats.ts";
 import { usedSecret } from "./container_secret.ts";
@@ -104,9 +105,15 @@ const volumeShape = object({
     optional(integer(0, OWNER_ID_MAX)),
   ),
   gid: described("The group of those folders. Default 0 if there is a uid.", optional(integer(0, OWNER_ID_MAX))),
+  checkout: described(
+    "Files to write into a named volume, which then hides the image's files. Programs may replace them. All mounts " +
+      "of the volume in a deployment need the same checkout, uid and gid.",
+    optional(checkout),
+  ),
 });
 
 const OWNER_NEEDS_NAMED = "can have uid and gid only with type named";
+const CHECKOUT_NEEDS_NAMED = "can have checkout only with type named";
 
 /** Decodes a volume: an existing path on the device (`bind`), or a named volume, created on demand. */
 export const volume: Decoder<Volume> = withRules(
@@ -114,6 +121,7 @@ export const volume: Decoder<Volume> = withRules(
     const decode = value.type === "bind" ? containerPath : volumeName;
     decode(value.source, path === "" ? "source" : `${path}.source`);
     if (value.type === "bind" && (value.uid ?? value.gid) !== undefined) throw decodeError(path, OWNER_NEEDS_NAMED);
+    if (value.type === "bind" && value.checkout !== undefined) throw decodeError(path, CHECKOUT_NEEDS_NAMED);
     return value;
   }),
   {
@@ -121,6 +129,7 @@ export const volume: Decoder<Volume> = withRules(
     message: "source must be an absolute path for type bind, and a volume name for type named",
   },
   { rule: "self.type != 'bind' || !has(self.uid) && !has(self.gid)", message: OWNER_NEEDS_NAMED },
+  { rule: "self.type != 'bind' || !has(self.checkout)", message: CHECKOUT_NEEDS_NAMED },
 );
 /** A container's volume. */
 export type Volume = {
@@ -130,6 +139,16 @@ export type Volume = {
   readonly readOnly?: boolean;
   readonly uid?: number;
   readonly gid?: number;
+  readonly checkout?: {
+    readonly files?: {
+      readonly target: string;
+      readonly content?: string;
+      readonly base64?: string;
+      readonly gzip?: string;
+      readonly mode?: string;
+    }[];
+    readonly packedFiles?: string;
+  };
 };
 
 const addressText = text({ what: "an IP address", maxChars: 45, pattern: /^[0-9A-Fa-f.:]+$/ });
@@ -333,6 +352,7 @@ export type WorkloadContainer = {
   readonly ulimits?: { readonly name: string; readonly soft: number; readonly hard: number }[];
   readonly workingDir?: string;
   readonly stopSignal?: string;
+  readonly init?: boolean;
 };
 
 const containers = withRules(list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1), {
@@ -355,6 +375,7 @@ const workload = refined(
     const taken = firstRepeated(ports.map(({ key }) => key));
     if (taken !== undefined) throw decodeError(ports[taken]?.at ?? at, "is published twice");
     checkDependencies(value.containers, at);
+    checkSharedCheckouts(value.containers, at);
     return value;
   },
 );

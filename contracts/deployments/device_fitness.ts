@@ -26,6 +26,8 @@ export interface Unfitness {
 export const FEATURE_MEMORY_LIMIT = "limits.memoryMiB";
 /** Named in `missingFeatures` if Podman cannot keep a deployment's network apart from the others. */
 export const FEATURE_SHARED_NETWORK = "sharedNetwork";
+/** Named in `missingFeatures` if the device lacks the program that Podman runs as a container's first process. */
+export const FEATURE_INIT = "init";
 
 /** The error message that goes with the reason `PodmanDisabled`. */
 export const CONTAINERS_OFF = "containers are off on the device; it needs install.sh --podman";
@@ -37,6 +39,7 @@ const FEATURES: readonly { name: string; needs: string; isUsedBy: (container: Wo
     needs: "the kernel's memory controller (cgroup_enable=memory)",
     isUsedBy: ({ limits }) => limits?.memoryMiB !== undefined,
   },
+  { name: FEATURE_INIT, needs: "apt-get install catatonit", isUsedBy: ({ init }) => init === true },
 ];
 
 /** Why a device cannot run a workload. Undefined if nothing that the device has reported stands in the way. */

@@ -18,7 +18,7 @@ export const DESIRED_ENTRY_SCHEMA = 1;
  * The newest schema version of desired-state entries that this program understands. It is raised for new fields that an
  * agent must not ignore.
  */
-export const DESIRED_ENTRY_SCHEMA_NEWEST = 5;
+export const DESIRED_ENTRY_SCHEMA_NEWEST = 6;
 
 /** A schema version that a field needs only if its value meets a condition. */
 interface Need<T> {
@@ -27,6 +27,9 @@ interface Need<T> {
   readonly when: string;
   isNeededFor(value: T): boolean;
 }
+
+/** In the table of an object's fields, the schema that the object needs even if it has none of them. */
+const PRESENCE = Symbol("presence");
 
 type Scalar = string | number | boolean;
 
@@ -37,12 +40,15 @@ type Scalar = string | number | boolean;
 type FieldSchema<T> = [T] extends [Scalar | Scalar[]] ? number | readonly Need<T>[]
   : [T] extends [(infer Item)[]] ? FieldSchemas<Item>
   : string extends keyof T ? MapSchema<T, T[keyof T]>
-  : FieldSchemas<T>;
+  : FieldSchemas<T> & { readonly [PRESENCE]?: number };
 type MapSchema<T, Item> = [Item] extends [Scalar] ? number | readonly Need<T>[] : { readonly "*": FieldSchemas<Item> };
 type FieldSchemas<T> = { readonly [Name in keyof T]-?: FieldSchema<NonNullable<T[Name]>> };
 
 /** A {@link FieldSchema} of any type. */
-export type AnyFieldSchema = number | readonly Need<unknown>[] | { readonly [name: string]: AnyFieldSchema };
+export type AnyFieldSchema = number | readonly Need<unknown>[] | {
+  readonly [name: string]: AnyFieldSchema;
+  readonly [PRESENCE]?: number;
+};
 
 function need<T>(schema: number, when: string, isNeededFor: (value: T) => boolean): Need<T> {
   return { schema, when, isNeededFor };
@@ -72,7 +78,19 @@ const CONTAINER_FIELDS: FieldSchemas<WorkloadContainer> = {
   command: 1,
   env: 1,
   ports: { containerPort: 1, hostPort: 1, protocol: 1, hostIp: 1 },
-  volumes: { type: 1, source: 1, target: 1, readOnly: 1, uid: 5, gid: 5 },
+  volumes: {
+    type: 1,
+    source: 1,
+    target: 1,
+    readOnly: 1,
+    uid: 5,
+    gid: 5,
+    checkout: {
+      [PRESENCE]: 6,
+      files: { target: 6, content: 6, base64: 6, gzip: 6, mode: 6 },
+      packedFiles: 6,
+    },
+  },
   user: 1,
   networkMode: 1,
   restartPolicy: 1,
@@ -106,6 +124,7 @@ const CONTAINER_FIELDS: FieldSchemas<WorkloadContainer> = {
   ulimits: { name: 4, soft: 4, hard: 4 },
   workingDir: 4,
   stopSignal: 4,
+  init: ifTrue(6),
 };
 
 export const ENTRY_FIELDS: FieldSchemas<DesiredDeployment> = {
@@ -152,6 +171,7 @@ function highestSchema(field: AnyFieldSchema | undefined, value: unknown): numbe
     for (const item of value) highest = Math.max(highest, highestSchema(field, item));
   } else {
     const members = value as Record<string, unknown>;
+    highest = field[PRESENCE] ?? highest;
     const ofEveryKey = field["*"];
     for (const name in members) highest = Math.max(highest, highestSchema(ofEveryKey ?? field[name], members[name]));
   }

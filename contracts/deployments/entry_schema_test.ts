@@ -38,6 +38,10 @@ pure("an entry requires the oldest agent that supports all its fields", () => {
   ) {
     assertEquals(schemaOf(used), 5);
   }
+  assertEquals([schemaOf({ init: false }), schemaOf({ init: true })], [1, 6]);
+  for (const checkout of [{}, { files: [] }, { packedFiles: "AAAA" }, { files: [{ target: "/a", content: "" }] }]) {
+    assertEquals(schemaOf({ volumes: [{ type: "named", source: "a", target: "/a", checkout }] }), 6);
+  }
 });
 
 pure("a workload needs the highest schema of its containers, in any order", () => {

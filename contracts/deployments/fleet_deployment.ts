@@ -10,7 +10,13 @@
 import { changeWindow, windowStatus } from "./change_window.ts";
 import { type Decoder, flag, integer, list, object, oneOf, optional, text } from "../core/codec.ts";
 import { detail, deviceId, instant, reason, resourceName, shortText, uuid } from "../core/formats.ts";
-import { DEPLOYMENT_CONTAINERS_MAX, IMAGE_MAX_CHARS, IN_FLIGHT_MAX, SOAK_MAX_S } from "../core/limits.ts";
+import {
+  DEPLOYMENT_CONTAINERS_MAX,
+  IMAGE_MAX_CHARS,
+  IN_FLIGHT_MAX,
+  SOAK_MAX_S,
+  VOLUME_PATH_MAX_CHARS,
+} from "../core/limits.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "../resources/placement.ts";
 import { containerName, type PodmanV0, podmanV0, PULL_POLICIES } from "../containers/podman_workload.ts";
 import { type AppliedPlacement, appliedPlacement, type RetainedDevices, retainedDevices } from "./removal.ts";
@@ -390,6 +396,11 @@ export const DEPLOYMENT_REASONS = [
 /** One of {@link DEPLOYMENT_REASONS}. */
 export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];
 
+/** The maximum number of saved edits that a status names. */
+export const SAVED_EDITS_NAMED_MAX = 32;
+/** The path of a saved copy consists of a volume's name, a number and a path in that volume. */
+const editPath = text({ what: "a path", maxChars: 3 * VOLUME_PATH_MAX_CHARS });
+
 /**
  * Decodes a status in `deployment-status`, keyed `<device>.<deployment UID>`. The device writes it on transitions and
  * while a pull progresses, and deletes it once the deployment and its containers are gone.
@@ -430,6 +441,10 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
     }),
     DEPLOYMENT_CONTAINERS_MAX,
   ),
+  savedEdits: optional(
+    list(object({ volume: editPath, path: editPath, copy: editPath, savedAt: instant }), SAVED_EDITS_NAMED_MAX),
+  ),
+  moreSavedEdits: optional(integer(1)),
   excusedExitAt: optional(instant),
   bootId: optional(shortText),
   since: instant,
@@ -517,6 +532,19 @@ export type DeploymentStatus = {
     /** When the container last started, by the device's clock. Absent unless it is running. */
     readonly startedAt?: string;
   }[];
+  /** The local edits that releases have displaced from the deployment's checkouts, newest first. */
+  readonly savedEdits?: {
+    /** The volume with the `checkout`. */
+    readonly volume: string;
+    /** The file's path in that volume. */
+    readonly path: string;
+    /** The path of the saved copy in every container that has the checkout. */
+    readonly copy: string;
+    /** When the release displaced the edit, by the device's clock. */
+    readonly savedAt: string;
+  }[];
+  /** How many older saved edits `savedEdits` has no room for. */
+  readonly moreSavedEdits?: number;
   /**
    * When a container last exited while its server was being replaced or started, or started again after such an exit,
    * by the device's clock. That is no failure, but each new value starts the device's soak over. Absent from older

@@ -166,6 +166,8 @@ pure("a deployment status validates every field", () => {
     serving: "restored",
     limitedBy: "registry.example",
     failedRerun: "build: the previous job could not restore its files",
+    savedEdits: [{ volume: "data", path: "/a", copy: "/.saved-edits/data/2/a", savedAt: "2026-11-30T07:30:00.000Z" }],
+    moreSavedEdits: 1,
     excusedExitAt: "2026-11-30T07:30:00.000Z",
     bootId: "boot-1",
     containers,

@@ -87,7 +87,7 @@ export const workloadSupport: Decoder<WorkloadSupport> = object({
   lowestPort: described("The lowest port that containers can publish. Absent if unknown.", optional(integer(0))),
   missingPackages: described("What the networks of deployments lack.", optional(capabilities)),
   missingFeatures: described(
-    "The fields of a container that cannot work here: limits.memoryMiB, sharedNetwork.",
+    "The fields of a container that cannot work here: init, limits.memoryMiB, sharedNetwork.",
     optional(capabilities),
   ),
 });
@@ -103,7 +103,7 @@ export type WorkloadSupport = {
   readonly lowestPort?: number;
   /** The packages that the networks of deployments need, and the device lacks. */
   readonly missingPackages?: string[];
-  /** The fields of a container that the device's kernel or Podman cannot serve: `limits.memoryMiB`, `sharedNetwork`. */
+  /** The fields of a container that cannot work on the device: `init`, `limits.memoryMiB`, `sharedNetwork`. */
   readonly missingFeatures?: string[];
 };
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
-import type { PodmanV0, WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
+import type { PodmanV0, Volume, WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { bytesOf, filesOf } from "../../lib/packed_files.ts";
 import { type Block, type Field, section } from "../display/blocks.ts";
 import { byteSize, joined, partialList } from "../display/format.ts";
@@ -30,6 +30,7 @@ function settingsOf(container: WorkloadContainer): Field[] {
     ["Extra hosts", listText(container.extraHosts, ({ address, name }) => `${name}=${address}`)],
     ["Waits for", listText(container.dependsOn, ({ condition = "started", name }) => `${name} (${condition})`)],
     ["Files", filesText(container)],
+    ["Checkouts", (container.volumes ?? []).flatMap(checkoutText).join("; ") || undefined],
     ["Secrets", listText(container.secrets, ({ env, name, target = env }) => target ? `${name} as ${target}` : name)],
     ["Hardware", listText(container.devices, ({ source, target }) => target ? `${source} as ${target}` : source)],
     [
@@ -53,12 +54,17 @@ function settingsOf(container: WorkloadContainer): Field[] {
     ["New privileges", container.noNewPrivileges ? "none" : undefined],
     ["Working folder", container.workingDir],
     ["Stop signal", container.stopSignal],
+    ["First process", container.init ? "init" : undefined],
   ];
 }
 
-function filesText(container: WorkloadContainer): string | undefined {
+function checkoutText({ checkout, source, target }: Volume): string[] {
+  return checkout === undefined ? [] : [`${source} at ${target} with ${filesText(checkout) ?? "no files"}`];
+}
+
+function filesText(holder: Pick<WorkloadContainer, "files" | "packedFiles">): string | undefined {
   try {
-    const files = filesOf(container);
+    const files = filesOf(holder);
     const named = files.slice(0, FILES_NAMED_MAX).map((file) => `${file.target} (${byteSize(bytesOf(file).length)})`);
     return files.length === 0 ? undefined : partialList(named, files.length);
   } catch (error) {

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { GZIP_FILE_MAX_BYTES } from "../../contracts/containers/container_settings.ts";
-import { gzipText, packedFileProblems, packFiles } from "../../lib/packed_files.ts";
+import { type ContainerFile, gzipText, packedFileProblems, packFiles } from "../../lib/packed_files.ts";
 import { STACK_CONTAINER } from "../../testing/samples/stack_container.ts";
 import { section } from "../display/blocks.ts";
 import { settingsSections } from "./container_settings.ts";
@@ -18,6 +18,7 @@ Deno.test("a description shows a container's settings, and of its files only nam
         "Files",
         "/etc/broker/acl (8 B), /etc/broker/broker.conf (14 B), /etc/broker/.key (4 B), /etc/broker/large (9 B)",
       ],
+      ["Checkouts", "rules at /rules with /more.rules (5 B), /main.rules (6 B), /bin/check (4 B), /large (9 B)"],
       ["Secrets", "password as /etc/broker/password"],
       ["Hardware", "/dev/serial/by-id/usb-Radio_1.0-if00 as /dev/ttyACM0, /dev/bus/usb"],
       ["From the device", "SITE=label example.com/site"],
@@ -29,6 +30,7 @@ Deno.test("a description shows a container's settings, and of its files only nam
       ["New privileges", "none"],
       ["Working folder", "/etc/broker"],
       ["Stop signal", "SIGINT"],
+      ["First process", "init"],
     ],
   })]);
 });
@@ -45,5 +47,18 @@ Deno.test("apply refuses packed files that cannot be unpacked, or whose target a
     "podmanV0.containers[2].packedFiles: has /etc/broker/acl, which is the target of another file too",
     "podmanV0.containers[3].files[0].gzip: is not a file of at most 511999 bytes, compressed with gzip",
     "podmanV0.containers[4].packedFiles[0].gzip: is allowed only under files",
+  ]);
+});
+
+Deno.test("apply refuses a checkout's packed files that have an owner, or are the folder of another file", () => {
+  const withPacked = (file: ContainerFile) => {
+    const checkout = { files: [{ target: "/lib/a", content: "" }], packedFiles: packFiles([file]) };
+    return { ...plain, volumes: [{ type: "named" as const, source: "site", target: "/site", checkout }] };
+  };
+  const containers = [{ target: "/b" }, { target: "/b", uid: 0 }, { target: "/lib" }]
+    .map((file) => withPacked({ ...file, content: "" }));
+  assertEquals(packedFileProblems({ containers }, "podmanV0").map(({ message }) => message), [
+    "podmanV0.containers[1].volumes[0].checkout.packedFiles: gives /b a uid or gid; set them on the volume",
+    "podmanV0.containers[2].volumes[0].checkout.packedFiles: has /lib, which is the folder of another file too",
   ]);
 });

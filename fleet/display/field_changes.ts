@@ -69,7 +69,9 @@ function isContainer(value: unknown): value is { readonly name: string; readonly
 function comparableParts(value: unknown, path: string): Map<string, unknown> | undefined {
   if (typeof value !== "object" || value === null) return undefined;
   if (!Array.isArray(value)) return new Map(Object.entries(value).map(([name, entry]) => [`${path}.${name}`, entry]));
-  const keys = value.map(itemKey);
+  // Volumes are compared one by one only if one has files, whose changes would be lost in a line of JSON.
+  const hasCheckout = value.some((item) => item?.checkout !== undefined);
+  const keys = value.map((item) => hasCheckout ? item.target : itemKey(item));
   if (value.length === 0 || keys.includes(undefined)) return undefined;
   return new Map(value.map((entry: unknown, index) => [`${path}[${keys[index]}]`, entry]));
 }
@@ -77,14 +79,14 @@ function comparableParts(value: unknown, path: string): Map<string, unknown> | u
 function itemKey(value: unknown): string | undefined {
   if (isContainer(value)) return value.name;
   if (typeof value !== "object" || value === null) return undefined;
-  const { arch, base64, content, form, target } = value as Record<string, unknown>;
-  if (typeof target === "string" && (content ?? base64) !== undefined) return target;
+  const { arch, base64, content, form, gzip, target } = value as Record<string, unknown>;
+  if (typeof target === "string" && (content ?? base64 ?? gzip) !== undefined) return target;
   return typeof arch === "string" && typeof form === "string" ? `${arch}/${form}` : undefined;
 }
 
 export function fieldChangeText({ path, from, to }: FieldChange): string {
   const member = path.slice(path.lastIndexOf(".") + 1);
-  const isFile = /\.files\[.*\]\.(?:content|base64)$|\]\.packedFiles$/.test(path);
+  const isFile = /\.files\[.*\]\.(?:content|base64|gzip)$|(?:\]|\.checkout)\.packedFiles$/.test(path);
   const format = (value: unknown) => JSON.stringify(isFile ? sizeOf(value) : value, withoutFileContents);
   if (from === undefined) return `+ ${path}: ${format(to)}`;
   if (to === undefined) return `- ${path}: ${format(from)}`;
@@ -99,9 +101,10 @@ function sizeOf(content: unknown): string {
 }
 
 function withoutFileContents(this: object, key: string, value: unknown): unknown {
+  const isCheckout = Object.keys(this).every((name) => name === "files" || name === "packedFiles");
   const isContent = key === "packedFiles"
-    ? isContainer(this)
-    : "target" in this && (key === "content" || key === "base64");
+    ? isContainer(this) || isCheckout
+    : "target" in this && (key === "content" || key === "base64" || key === "gzip");
   return isContent ? sizeOf(value) : value;
 }
 

@@ -169,6 +169,7 @@ export const BAD: readonly Changes[] = [
   ["FleetDeployment", `${APP}.secrets`, [[{ name: "a", env: "LOG_LEVEL" }]]],
   ["FleetDeployment", `${APP}.volumes.0.source`, ["data", "/a/../b", "/a:b"]],
   ["FleetDeployment", `${APP}.volumes.0.uid`, [1]],
+  ["FleetDeployment", `${APP}.volumes.0.checkout`, [{}]],
   ["FleetDeployment", `${APP}.files`, [[{ target: "/a", content: "", gzip: "AAAA" }]]],
   ["FleetDeployment", `${APP}.volumes.1.source`, ["/data"]],
   ["FleetDeployment", `${APP}.volumes.1.target`, ["/etc/shop", "/a/."]],
@@ -198,6 +199,8 @@ export const BAD: readonly Changes[] = [
   ["TaskSchedule", "spec.schedule", crons("@daily", "0 0 2 * * *", "0 2 1 * 1", "0 2 */2 * 1", "TZ=UTC 2 * * *")],
 ];
 
+const CHECKED_OUT = { type: "named", source: "site", target: "/site" };
+
 /** The user documentation lists these too. */
 export const ONLY_SERVER_ACCEPTS: readonly Changes[] = [
   // The operator creates devices like this.
@@ -213,6 +216,10 @@ export const ONLY_SERVER_ACCEPTS: readonly Changes[] = [
   }]]],
   ["FleetDeployment", `${APP}.tmpfs`, [[{ target: "/etc/shop" }]]],
   ["FleetDeployment", `${APP}.dependsOn`, [[{ name: "metrics", condition: "healthy" }]]],
+  ["FleetDeployment", `${APP}.volumes`, [
+    [{ ...CHECKED_OUT, checkout: {} }, { ...CHECKED_OUT, target: "/b" }],
+    [{ ...CHECKED_OUT, checkout: { files: [{ target: "/a", content: "" }, { target: "/a/b", content: "" }] } }],
+  ]],
   // CEL has no size as JSON, no length in UTF-16, and another URL parser.
   ["FleetDeployment", `${APP}.env`, [entries(17, "v".repeat(8_000)), { A: "😀".repeat(5_000) }]],
   ["AgentRelease", URL_PATH, ["https://h:99999/a"]],

@@ -18,7 +18,19 @@ export const STACK_CONTAINER: WorkloadContainer = {
     { target: "/etc/broker/.key", base64: "AAEC/w==", mode: "0600", uid: 1883, gid: 1883 },
     { target: "/etc/broker/large", gzip: gzipText(new Uint8Array(9)) },
   ],
-  volumes: [{ type: "named", source: "broker", target: "/data", uid: 1883, gid: 1883 }],
+  volumes: [{ type: "named", source: "broker", target: "/data", uid: 1883, gid: 1883 }, {
+    type: "named",
+    source: "rules",
+    target: "/rules",
+    checkout: {
+      files: [
+        { target: "/main.rules", content: "allow\n" },
+        { target: "/bin/check", base64: "AAEC/w==", mode: "0755" },
+        { target: "/large", gzip: gzipText(new Uint8Array(9)) },
+      ],
+      packedFiles: packFiles([{ target: "/more.rules", content: "deny\n" }]),
+    },
+  }],
   packedFiles: packFiles([{ target: "/etc/broker/acl", content: "topic #\n" }]),
   devices: [{ source: "/dev/serial/by-id/usb-Radio_1.0-if00", target: "/dev/ttyACM0" }, { source: "/dev/bus/usb" }],
   deviceEnv: { SITE: { from: "label", label: "example.com/site", default: "none" } },
@@ -31,6 +43,7 @@ export const STACK_CONTAINER: WorkloadContainer = {
   ulimits: [{ name: "nofile", soft: 512, hard: 1_024 }],
   workingDir: "/etc/broker",
   stopSignal: "SIGINT",
+  init: true,
 };
 
 /** A workload with every member of every entry schema. */
@@ -38,7 +51,13 @@ export const WHOLE_WORKLOAD = { containers: [...workload.containers, STACK_CONTA
 
 /** The optional members of that workload, below `path`, that a rule asks for. */
 export function neededByRule(path: string): string[] {
-  const members = ["sharedNetwork", "files[].content", "files[].base64", "files[].gzip", "deviceEnv.SITE.label"];
+  const contents = ["files[].content", "files[].base64", "files[].gzip"];
+  const members = [
+    "sharedNetwork",
+    ...contents,
+    ...contents.map((one) => `volumes[].checkout.${one}`),
+    "deviceEnv.SITE.label",
+  ];
   return members.map((member) => `${path}containers[].${member}`);
 }
 

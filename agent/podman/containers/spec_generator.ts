@@ -180,7 +180,7 @@ function annotationsOf(spec: ContainerSpec, files: readonly MountedSecret[]): Re
 }
 
 function processOf(spec: ContainerSpec): Record<string, unknown> {
-  const { capabilities, noNewPrivileges, stopSignal, ulimits, workingDir } = spec;
+  const { capabilities, init, noNewPrivileges, stopSignal, ulimits, workingDir } = spec;
   return defined({
     cap_add: capabilities?.add,
     cap_drop: capabilities?.drop,
@@ -189,6 +189,7 @@ function processOf(spec: ContainerSpec): Record<string, unknown> {
     work_dir: workingDir,
     create_working_dir: workingDir === undefined ? undefined : true,
     stop_signal: stopSignal && STOP_SIGNALS[stopSignal],
+    init,
   });
 }
 

@@ -8,6 +8,7 @@
  * @module
  */
 import { posix } from "node:path";
+import { parentsOf } from "../../../contracts/containers/container_formats.ts";
 import { type Decoded, list, map, object, text } from "../../../contracts/core/codec.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { VOLUME_PATH_MAX_CHARS, VOLUMES_MAX } from "../../../contracts/core/limits.ts";
@@ -158,13 +159,6 @@ function mountPointsOf({ record, volumes }: MountingContainer): Place[] {
 
 function foldersOf(place: Place): Place[] {
   return parentsOf(place.path).map((path) => ({ ...place, path }));
-}
-
-/** The parent folders of a path, nearest first, without the root. */
-function parentsOf(path: string): string[] {
-  const parents: string[] = [];
-  for (let end = path.lastIndexOf("/"); end > 0; end = path.lastIndexOf("/", end - 1)) parents.push(path.slice(0, end));
-  return parents;
 }
 
 function without(places: readonly Place[], excluded: readonly Place[]): Place[] {

@@ -390,8 +390,8 @@ spec:
                         maxLength: 128
                         pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
                     missingFeatures:
-                      description: "The fields of a container that cannot work here: limits.memoryMiB, sharedNetwork. Up to 32 items. Each
-                        item: one line of text, up to 128 characters."
+                      description: "The fields of a container that cannot work here: init, limits.memoryMiB, sharedNetwork. Up to 32 items.
+                        Each item: one line of text, up to 128 characters."
                       type: array
                       maxItems: 32
                       items:

@@ -253,7 +253,8 @@ spec:
                                   pattern: ^[0-9A-Fa-f.:]+$
                           volumes:
                             description: What to mount, each at its own target. Up to 64 items. Source must be an absolute path for type bind, and a
-                              volume name for type named. Can have uid and gid only with type named.
+                              volume name for type named. Can have uid and gid only with type named. Can have checkout
+                              only with type named.
                             type: array
                             maxItems: 64
                             x-kubernetes-list-type: map
@@ -270,6 +271,8 @@ spec:
                                   message: source must be an absolute path for type bind, and a volume name for type named
                                 - rule: self.type != 'bind' || !has(self.uid) && !has(self.gid)
                                   message: can have uid and gid only with type named
+                                - rule: self.type != 'bind' || !has(self.checkout)
+                                  message: can have checkout only with type named
                               properties:
                                 type:
                                   description: "'bind' mounts an existing path of the device. A 'named' volume is created on demand, and never removed."
@@ -313,6 +316,71 @@ spec:
                                   format: int64
                                   minimum: 0
                                   maximum: 65535
+                                checkout:
+                                  description: Files to write into a named volume, which then hides the image's files. Programs may replace them. All
+                                    mounts of the volume in a deployment need the same checkout, uid and gid.
+                                  type: object
+                                  properties:
+                                    files:
+                                      description: The files. They belong to the volume's owner. Up to 128 items. Must have exactly one of content, base64 and
+                                        gzip.
+                                      type: array
+                                      maxItems: 128
+                                      x-kubernetes-list-type: map
+                                      x-kubernetes-list-map-keys:
+                                        - target
+                                      items:
+                                        type: object
+                                        required:
+                                          - target
+                                        x-kubernetes-validations:
+                                          - rule: "has(self.gzip) ? !has(self.content) && !has(self.base64) : has(self.content) != has(self.base64)"
+                                            message: must have exactly one of content, base64 and gzip
+                                        properties:
+                                          target:
+                                            description: The file's path in the volume, whose root is /. An absolute path without a final slash, . or .. segments,
+                                              colons and commas, up to 1024 characters.
+                                            type: string
+                                            minLength: 1
+                                            maxLength: 1024
+                                            pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
+                                          content:
+                                            description: The content, as text. Text, up to 122880 characters.
+                                            type: string
+                                            maxLength: 122880
+                                          base64:
+                                            description: The content, if it is not text. Base64 on one line, up to 122880 characters. Must have a length that is a
+                                              multiple of 4.
+                                            type: string
+                                            minLength: 1
+                                            maxLength: 122880
+                                            pattern: ^[A-Za-z0-9+/]+={0,2}$
+                                            x-kubernetes-validations:
+                                              - rule: size(self) % 4 == 0
+                                                message: must have a length that is a multiple of 4
+                                          gzip:
+                                            description: The content, compressed with gzip, in base64. It may expand to 511999 bytes. Base64 on one line, up to
+                                              122880 characters.
+                                            type: string
+                                            minLength: 1
+                                            maxLength: 122880
+                                            pattern: ^[A-Za-z0-9+/]+={0,2}$
+                                          mode:
+                                            description: The permissions. Default '0644'. An octal mode in quotes, such as "0644", up to 4 characters.
+                                            type: string
+                                            minLength: 1
+                                            maxLength: 4
+                                            pattern: ^[01]?[0-7]{3}$
+                                    packedFiles:
+                                      description: More files, packed like a container's 'packedFiles'. Base64 on one line, up to 122880 characters. Must have
+                                        a length that is a multiple of 4.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 122880
+                                      pattern: ^[A-Za-z0-9+/]+={0,2}$
+                                      x-kubernetes-validations:
+                                        - rule: size(self) % 4 == 0
+                                          message: must have a length that is a multiple of 4
                           user:
                             description: The user to run as, by name or number. Defaults to the image's. A user or user:group, up to 65 characters.
                             type: string
@@ -913,6 +981,10 @@ spec:
                               - SIGWINCH
                               - SIGPWR
                               - SIGRTMIN+3
+                          init:
+                            description: Whether a small first process runs the command, passes signals on to it, and reaps orphaned processes.
+                              Default false. The device needs the package catatonit.
+                            type: boolean
                 revision:
                   description: Raise it to start the rollout over. By default 1. At least 1.
                   type: integer
