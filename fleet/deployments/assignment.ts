@@ -21,6 +21,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import {
+  type DeviceEntry,
   type EntryContent,
   RAN_WELL_MAX,
   type StagedEntry,
@@ -30,12 +31,14 @@ import { schemaNeededBy } from "../../contracts/deployments/entry_schema.ts";
 import type { DesiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { DeviceValues } from "../../contracts/containers/secrets.ts";
 import { gateOf } from "../rollout/gate.ts";
+import type { Target } from "../rollout/target.ts";
 import { sameJson } from "../resources/same_json.ts";
-import { latestLogins, namedBy } from "../secrets/device_values.ts";
+import { latestLogins, namedBy, type ValueSource } from "../secrets/device_values.ts";
 import { isFailing, isSuspectUnstable, nextSuspect, suspectOf } from "./blame.ts";
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
 import { isUnhealthy } from "./health.ts";
-import { changedAtMs, hasAnswered, reportedVersion, valuesMayFix } from "./reports.ts";
+import { ranWell } from "./ran_well.ts";
+import { changedAtMs, hasAnswered, type Report, reportedVersion, valuesMayFix } from "./reports.ts";
 import {
   deploymentChange,
   isStableVersion,
@@ -43,8 +46,9 @@ import {
   type StagedDeployment,
   type WorkloadView,
 } from "./staged_deployment.ts";
-import { canWithdraw, type DeploymentStanding, isEntryUndelivered, ranWell, standingOf } from "./standing.ts";
+import { type DeploymentStanding, standingOf } from "./standing.ts";
 import { bringsUntriedValues, namesHeldSecret, valuesFor, valuesWith } from "./values.ts";
+import { canWithdraw, isEntryUndelivered } from "./withdrawal.ts";
 
 /** Whether a rollout lets a device install its change. While `undecided`, the device's desired state is left alone. */
 type Turn = "open" | "closed" | "undecided";
@@ -79,51 +83,85 @@ interface Assignee extends WorkloadView {
   readonly isOnline: boolean;
 }
 
-type Move = Assignment | undefined;
+/** One way to build a device's entry. Returns undefined if it does not apply to the device. */
+type Move = (deployment: StagedDeployment, view: Assignee) => Assignment | undefined;
+
+/** The moves in the order in which they are tried. One that `skipsWaves` applies outside the device's turn. */
+const MOVES: readonly { readonly move: Move; readonly skipsWaves: boolean }[] = [
+  { move: withdrawChange, skipsWaves: false },
+  { move: presentWorkload, skipsWaves: false },
+  { move: stableWorkload, skipsWaves: true },
+  { move: latestValues, skipsWaves: false },
+  { move: stableValues, skipsWaves: true },
+  { move: presentSettings, skipsWaves: true },
+];
 
 export function assignEntry(
   deployment: StagedDeployment,
   view: WorkloadView,
   standing = standingOf(deployment, view),
 ): Assignment {
-  const { device: { metadata, status }, entry, isOnHold, source, unknown } = view;
+  const { device, entry, isOnHold, source } = view;
   if (isOnHold) return {};
-  const turnOf = (part: Part): Turn => {
-    const target = standing[part];
-    const gate = target && gateOf(deployment.records[part], deployment.resource.spec, metadata.name, target);
-    if (gate === undefined || deployment.resource.spec.paused || target?.isOutsideWindow) return "closed";
-    return gate === "open" || gate === "undecided" ? gate : "closed";
+  const turns = {
+    version: turnOf(deployment, view, "version", standing.version),
+    values: turnOf(deployment, view, "values", standing.values),
   };
-  const turns = { version: turnOf("version"), values: turnOf("values") };
-  const assignee = { ...view, standing, turns, isOnline: status?.liveness === "Online" };
-  // `stableWorkload`, `stableValues` and `presentSettings` change an entry without waiting for a wave. Skip them in two
-  // cases:
-  // - After a restore, we do not know what the device runs. It must stay as it is until its wave.
-  // - A secret or label was edited, but the rollout of that edit has not begun. An entry with the edited value must
-  //   contain the rollout's ID, which does not exist yet.
-  const moves = unknown !== undefined || standing.edit !== undefined
-    ? [withdrawChange, presentWorkload, latestValues]
-    : [withdrawChange, presentWorkload, stableWorkload, latestValues, stableValues, presentSettings];
-  const assignment = moves.values().map((move) => move(deployment, assignee)).find(Boolean) ?? {};
+  const isOnline = device.status?.liveness === "Online";
+  const assignment = firstMove(deployment, { ...view, standing, turns, isOnline });
   const { put } = assignment;
   if (put === undefined) return assignment;
-
-  // Send no workload with secrets to a device that has never reported, because its agent may not support secrets.
-  const isSet = (name: string) => source !== undefined && source.catalog.candidates("secret", name, source).length > 0;
-  if (status?.agentVersion === undefined && namedBy(put.podmanV0).secrets.some(isSet)) return {};
-  // A new device gets the stable workload without waiting for a wave. Send it nothing if that would also give it a
-  // secret whose rollout has been stopped.
-  if (entry === undefined && view.report === undefined && namesHeldSecret(deployment, put.values)) return {};
+  if (mustWithhold(deployment, view, put)) return {};
   const schema = schemaNeededBy(put);
   const logins = source && latestLogins(put.podmanV0, source, entry?.document);
   return { ...assignment, put: defined({ ...put, schema, logins }) };
+}
+
+function turnOf(deployment: StagedDeployment, { device }: WorkloadView, part: Part, target: Target | undefined): Turn {
+  const { spec } = deployment.resource;
+  if (target === undefined || target.isOutsideWindow || spec.paused) return "closed";
+  const gate = gateOf(deployment.records[part], spec, device.metadata.name, target);
+  return gate === "open" || gate === "undecided" ? gate : "closed";
+}
+
+function firstMove(deployment: StagedDeployment, view: Assignee): Assignment {
+  // After a restore, we do not know what the device runs. It must stay as it is until its wave.
+  const isUnknown = view.unknown !== undefined;
+  // A secret or label was edited, but the rollout of that edit has not begun. An entry with the edited value must
+  // contain the rollout's ID, which does not exist yet.
+  const hasUnstagedEdit = view.standing.edit !== undefined;
+  const mustWaitForWave = isUnknown || hasUnstagedEdit;
+  for (const { move, skipsWaves } of MOVES) {
+    if (skipsWaves && mustWaitForWave) continue;
+    const assignment = move(deployment, view);
+    if (assignment !== undefined) return assignment;
+  }
+  return {};
+}
+
+/** Whether a new device must get no entry yet, because of the secrets in `put`. */
+function mustWithhold(deployment: StagedDeployment, view: WorkloadView, put: StagedEntry): boolean {
+  const { device, entry, report, source } = view;
+  // Send no workload with secrets to a device that has never reported, because its agent may not support secrets.
+  const isAgentUnknown = device.status?.agentVersion === undefined;
+  if (isAgentUnknown && deliversSecrets(put, source)) return true;
+  // A new device gets the stable workload without waiting for a wave. Send it nothing if that would also give it a
+  // secret whose rollout has been stopped.
+  const isNew = entry === undefined && report === undefined;
+  return isNew && namesHeldSecret(deployment, put.values);
+}
+
+/** Whether the workload in `put` uses a secret that is set for the device. */
+function deliversSecrets(put: StagedEntry, source: ValueSource | undefined): boolean {
+  if (source === undefined) return false;
+  return namedBy(put.podmanV0).secrets.some((name) => source.catalog.candidates("secret", name, source).length > 0);
 }
 
 /**
  * Takes back a change that an offline device has not received, if the device has lost its turn in the rollout.
  * Otherwise the device would install the change when it reconnects.
  */
-function withdrawChange(deployment: StagedDeployment, view: Assignee): Move {
+function withdrawChange(deployment: StagedDeployment, view: Assignee): Assignment | undefined {
   const { entry, report, standing, turns } = view;
   if (entry === undefined || !isEntryUndelivered(view) || !canWithdraw(deployment, view)) return undefined;
   // Find out which rollout sent the undelivered change. If the device already runs the entry's workload, only the
@@ -131,40 +169,58 @@ function withdrawChange(deployment: StagedDeployment, view: Assignee): Move {
   const part = report?.generation === entry.generation ? "values" : "version";
   const isBeingRolledOut = standing[part]?.toldAtMs !== undefined;
   const isUnstableWorkload = part === "version" && !isStableVersion(deployment, entry.version);
-  if (!(isBeingRolledOut || isUnstableWorkload) || turns[part] !== "closed") return undefined;
+  const needsTurn = isBeingRolledOut || isUnstableWorkload;
+  const hasLostTurn = needsTurn && turns[part] === "closed";
+  if (!hasLostTurn) return undefined;
+
   const reliesOn = [part, "closed"] as const;
   const running = report && reportedEntry(deployment, view, report);
-  // If the device is failing, keep blaming the same cause (`suspect`). It is safe to read that cause from the entry
-  // being withdrawn, which copied it from the device's previous entry.
-  const suspect = isFailing(deployment, view) ? suspectOf(deployment, entry) : "version";
-  if (running) return { put: withDeviceHistory(deployment, view, running, suspect), reliesOn };
+  if (running !== undefined) {
+    // If the device is failing, keep blaming the same cause (`suspect`). It is safe to read that cause from the entry
+    // being withdrawn, which copied it from the device's previous entry.
+    const suspect = isFailing(deployment, view) ? suspectOf(deployment, entry) : "version";
+    return { put: withDeviceHistory(deployment, view, running, suspect), reliesOn };
+  }
   const stable = stableEntry(deployment);
-  return stable ? { put: withWorkload(deployment, view, stable), reliesOn } : { withdraw: true, reliesOn };
+  if (stable === undefined) return { withdraw: true, reliesOn };
+  return { put: withWorkload(deployment, view, stable), reliesOn };
 }
 
-function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
+function presentWorkload(deployment: StagedDeployment, view: Assignee): Assignment | undefined {
   const { resource, workloadGeneration } = deployment;
   const { entry, isOnline, report, turns } = view;
-  if (turns.version !== "open" || entry?.identity === deploymentChange(resource).identity) return undefined;
+  const isSent = entry?.identity === deploymentChange(resource).identity;
+  if (isSent || turns.version !== "open") return undefined;
   // After a restore, do not send the change to an offline device. Withdrawing the change later would reset the device
   // to the outdated workload in the backup. `isOnline` can itself come from the backup, so require a heartbeat too.
-  if (view.unknown !== undefined && (!isOnline || view.heartbeatAtMs === undefined)) return undefined;
+  const isSurelyOnline = isOnline && view.heartbeatAtMs !== undefined;
+  if (view.unknown !== undefined && !isSurelyOnline) return undefined;
   const present = workloadEntry(resource, resource.spec, workloadGeneration);
   // Do not send a retry to an offline device that already has this version, because it would change nothing.
-  if (!isOnline && entry !== undefined && entry.version === present.version && hasAnswered(entry, report)) return;
+  const hasVersion = entry !== undefined && entry.version === present.version && hasAnswered(entry, report);
+  if (hasVersion && !isOnline) return undefined;
+
   const put = withWorkload(deployment, view, present);
-  if (bringsUntriedValues(deployment, view)) {
-    // The workload's wave may be much wider than the secret's, so the device needs a place in both.
-    if (turns.values !== "open" || view.standing.values?.stage !== "due") return undefined;
-    // The device takes two changes at once. If it fails, blame the secret, unless the workload is new and unstable.
-    const suspect = put.suspect ?? (isStableVersion(deployment) || put.retried !== undefined ? "values" : "version");
-    return {
-      put: defined({ ...put, round: deployment.records.values?.round?.id, suspect }),
-      reliesOn: ["values", "open"],
-    };
-  }
+  if (bringsUntriedValues(deployment, view)) return workloadWithUntriedValues(deployment, view, put);
   const isSafe = isOnline || isStableVersion(deployment) || couldWithdraw(deployment, view, put);
   return isSafe ? { put, reliesOn: ["version", "open"] } : undefined;
+}
+
+/** Sends the workload in `put` together with a secret or label that has not passed its own rollout. */
+function workloadWithUntriedValues(
+  deployment: StagedDeployment,
+  { standing, turns }: Assignee,
+  put: StagedEntry,
+): Assignment | undefined {
+  // The workload's wave may be much wider than the secret's, so the device needs a place in both.
+  const hasTurnForValues = turns.values === "open" && standing.values?.stage === "due";
+  if (!hasTurnForValues) return undefined;
+  // The device takes two changes at once. If it fails, blame the secret, unless the workload is new and unstable.
+  const isNewAndUnstable = put.retried === undefined && !isStableVersion(deployment);
+  const likelyCause = isNewAndUnstable ? "version" : "values";
+  const suspect = put.suspect ?? likelyCause;
+  const round = deployment.records.values?.round?.id;
+  return { put: defined({ ...put, round, suspect }), reliesOn: ["values", "open"] };
 }
 
 /** Whether the entry `put`, once written for an offline device, could still be withdrawn if the rollout stopped. */
@@ -174,22 +230,27 @@ function couldWithdraw(deployment: StagedDeployment, view: WorkloadView, put: St
   return canWithdraw(deployment, { ...view, entry: { ...entryContent(put), receivedAtMs: view.report.receivedAtMs } });
 }
 
-function stableWorkload(deployment: StagedDeployment, view: Assignee): Move {
+function stableWorkload(deployment: StagedDeployment, view: Assignee): Assignment | undefined {
   const { entry, standing, turns } = view;
+  const isWaitingForTurn = turns.version === "closed" && standing.version?.toldAtMs === undefined;
+  if (!isWaitingForTurn) return undefined;
   const stable = stableEntry(deployment);
-  if (stable === undefined || turns.version !== "closed" || standing.version?.toldAtMs !== undefined) return undefined;
-  const isBehind = entry === undefined ||
-    (!deployment.resource.spec.paused && entry.generation < stable.generation && entry.version !== stable.version);
-  return isBehind ? { put: withWorkload(deployment, view, stable), reliesOn: ["version", "closed"] } : undefined;
+  if (stable === undefined) return undefined;
+  if (entry !== undefined) {
+    const isOlder = entry.generation < stable.generation && entry.version !== stable.version;
+    if (!isOlder || deployment.resource.spec.paused) return undefined;
+  }
+  return { put: withWorkload(deployment, view, stable), reliesOn: ["version", "closed"] };
 }
 
 /**
  * Sends edited secrets and labels to an online device. An offline device does not get them: if they turned out to be
  * bad, nothing would withdraw them before it reconnects.
  */
-function latestValues(deployment: StagedDeployment, view: Assignee): Move {
-  const { entry, isOnline, report, source, standing: { values: target }, turns } = view;
-  if (entry === undefined || !isOnline || target?.stage !== "due" || target.toldAtMs !== undefined) return undefined;
+function latestValues(deployment: StagedDeployment, view: Assignee): Assignment | undefined {
+  const { entry, isOnline, report, source, standing, turns } = view;
+  const awaitsValues = standing.values?.stage === "due" && standing.values.toldAtMs === undefined;
+  if (entry === undefined || !isOnline || !awaitsValues) return undefined;
   const { latest: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const round = deployment.records.values?.round?.id;
   const next = defined({ ...withValues(entry, values), round });
@@ -204,13 +265,11 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
     return { put: withDeviceHistory(deployment, view, fixed, suspect) };
   }
   if (turns.values !== "open") return undefined;
-  return {
-    put: withDeviceHistory(deployment, view, next, nextSuspect(deployment, view, "values")),
-    reliesOn: ["values", "open"],
-  };
+  const suspect = nextSuspect(deployment, view, "values");
+  return { put: withDeviceHistory(deployment, view, next, suspect), reliesOn: ["values", "open"] };
 }
 
-function stableValues(deployment: StagedDeployment, view: Assignee): Move {
+function stableValues(deployment: StagedDeployment, view: Assignee): Assignment | undefined {
   const { entry, isOnline, source } = view;
   if (entry === undefined || deployment.resource.spec.paused) return undefined;
   const { stable: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
@@ -219,23 +278,29 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   // it is offline, and another update would hide that cause.
   if (!isOnline && isSuspectUnstable(deployment, view)) return undefined;
   const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
+  const put = withDeviceHistory(deployment, view, withValues(entry, values), suspect);
   // These secrets and labels have already been rolled out successfully, so the device need not wait for a wave. Set
   // `reliesOn` anyway. It makes the operator check, before writing, that its copy of the rollout's state is current.
-  return { put: withDeviceHistory(deployment, view, withValues(entry, values), suspect), reliesOn: ["values", "open"] };
+  return { put, reliesOn: ["values", "open"] };
 }
 
 /**
  * Updates the spec's `rollBack` setting and the registry logins in an entry. They restart no container, so they do not
  * wait for a wave.
  */
-function presentSettings({ resource }: StagedDeployment, { entry, isOnline, report }: Assignee): Move {
+function presentSettings(
+  { resource }: StagedDeployment,
+  { entry, isOnline, report }: Assignee,
+): Assignment | undefined {
+  if (entry === undefined) return undefined;
   // Leave the entry alone if the device is offline and has not reported on it. The entry's change could be why the
   // device went offline. A rewrite would renew the entry's timestamp, and the device would then seem to have gone
   // offline before the change was sent.
-  if (entry === undefined || !(isOnline || hasAnswered(entry, report))) return undefined;
+  if (!isOnline && !hasAnswered(entry, report)) return undefined;
   const { metadata: { name }, spec: { rollBack } } = resource;
-  const isPresent = entry.version === deploymentChange(resource).content;
-  return { put: isPresent ? defined({ ...entry.stored, name, rollBack }) : entry.stored };
+  const hasPresentVersion = entry.version === deploymentChange(resource).content;
+  if (!hasPresentVersion) return { put: entry.stored };
+  return { put: defined({ ...entry.stored, name, rollBack }) };
 }
 
 /**
@@ -257,28 +322,46 @@ function withValues(entry: EntryContent, values: DeviceValues | undefined): Stag
 /** Builds the desired state that switches a device to the workload in `document`, keeping its secrets and labels. */
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
   const { entry, report } = view;
-  // Make sure that the new workload's generation number differs from the previous workload's. After a restore, the two
-  // can be equal. An older agent reports only that number, so its report on the previous workload would pass for a
-  // report on the new one.
-  const lastGeneration = entry?.generation ?? report?.generation;
-  const isNumberUsed = document.generation === lastGeneration;
-  const generation = isNumberUsed ? document.generation + 1 : document.generation;
-  const isRetry = report !== undefined && reportedVersion(report, [entry]) === document.version;
+  const generation = unusedGeneration(document, view);
   const values = valuesWith(deployment, view, document.podmanV0);
+  const isRetry = report !== undefined && reportedVersion(report, [entry]) === document.version;
   const retried = isRetry ? report.generation : undefined;
   const next = defined({ ...document, generation, values, retried, round: entry?.round });
+
   // A retry restarts nothing on a device that has not failed. It therefore does not count as a new change: the entry
   // keeps the time of the previous change, and its `suspect` (what to blame if the device fails).
-  const isSame = entry?.version === document.version && sameJson(values, entry?.document.values);
-  if (isRetry && isSame && entry !== undefined && report.phase !== "failed") {
-    const atMs = hasAnswered(entry, report) ? changedAtMs(entry, report) : entry.changedAtMs ?? entry.receivedAtMs;
-    return withDeviceHistory(deployment, view, defined({ ...next, changedAtMs: atMs }), suspectOf(deployment, entry));
+  const hasSameVersion = entry !== undefined && entry.version === document.version;
+  const hasSameContent = hasSameVersion && sameJson(values, entry.document.values);
+  const restartsNothing = isRetry && hasSameContent && report.phase !== "failed";
+  if (restartsNothing) {
+    const unchanged = defined({ ...next, changedAtMs: previousChangeMs(entry, report) });
+    return withDeviceHistory(deployment, view, unchanged, suspectOf(deployment, entry));
   }
+  return withDeviceHistory(deployment, view, next, suspectAfterSwitch(deployment, view, document.version));
+}
+
+/**
+ * Returns a generation number for `document` that differs from the previous workload's. After a restore, the two can be
+ * equal. An older agent reports only that number, so its report on the previous workload would pass for a report on the
+ * new one.
+ */
+function unusedGeneration({ generation }: DesiredDeployment, { entry, report }: WorkloadView): number {
+  const previous = entry?.generation ?? report?.generation;
+  return generation === previous ? generation + 1 : generation;
+}
+
+function previousChangeMs(entry: DeviceEntry, report: Report): number | undefined {
+  if (hasAnswered(entry, report)) return changedAtMs(entry, report);
+  return entry.changedAtMs ?? entry.receivedAtMs;
+}
+
+/** Decides what to blame if the device fails after it has switched to the workload `version`. */
+function suspectAfterSwitch(deployment: StagedDeployment, view: WorkloadView, version: string | undefined): Suspect {
   const suspect = nextSuspect(deployment, view, "version");
+  if (suspect !== "version") return suspect;
   // If a failing device keeps failing on a version that works elsewhere, blame the device and not the version.
-  const isCleared = suspect === "version" && isFailing(deployment, view) &&
-    isStableVersion(deployment, document.version);
-  return withDeviceHistory(deployment, view, next, isCleared ? "device" : suspect);
+  const isDeviceAtFault = isFailing(deployment, view) && isStableVersion(deployment, version);
+  return isDeviceAtFault ? "device" : "version";
 }
 
 /**
@@ -293,11 +376,11 @@ function withDeviceHistory(
   suspect: Suspect,
 ): StagedEntry {
   const past = ranWell(deployment, view).slice(0, RAN_WELL_MAX);
-  const isDefault = suspect === "version" && entry.round === undefined;
+  const isDefaultSuspect = suspect === "version" && entry.round === undefined;
   return defined({
     ...entry,
     ranWell: past.length > 0 ? past : undefined,
-    suspect: isDefault ? undefined : suspect,
+    suspect: isDefaultSuspect ? undefined : suspect,
     wasUnhealthy: isUnhealthy(view.entry, view.report) || undefined,
   });
 }

@@ -9,9 +9,8 @@ import { isStable, type RolloutRecord } from "../../contracts/rollouts/rollout_r
 import { SECRET_PROBLEMS_MAX, type SecretProblem } from "../../contracts/rollouts/value_change.ts";
 import type { RolloutCount } from "../rollout/rollout_history.ts";
 import { holdRule } from "../rollout/holds.ts";
-import { Tally } from "../rollout/tally.ts";
+import { type Outcome, Tally } from "../rollout/tally.ts";
 import { hasFailedByChange, isPresent } from "../rollout/target.ts";
-import { addCount } from "../rollout/timeline.ts";
 import type { DeploymentTargetState } from "./reports.ts";
 import type { Part, StagedDeployment } from "./staged_deployment.ts";
 import type { DeploymentStanding } from "./standing.ts";
@@ -44,31 +43,56 @@ export interface DeploymentSurvey {
 }
 
 export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): DeploymentSurvey {
-  const tally: RolloutCount["tally"] = new Tally();
-  const problems = new Map<string, number>();
-  for (const [id, { outcome, problems: own = [] }] of standings) {
-    const failure = outcome?.reason === "RolledBack" ? "rolledBack" : "failed";
-    const count = outcome?.kind === "succeeded" ? "current" : failure;
-    tally.add(id, { counts: { targets: 1, [count]: Number(outcome !== undefined) }, outcome });
-    for (const problem of own) addCount(problems, problem, 1);
-  }
+  const tally = tallyOf(standings);
   const all = [...standings.values()];
-  const [targets, ready, failed] = [tally.size, tally.succeeded.size, tally.failed.size];
-  const waiting = all.filter(({ isWaiting }) => isWaiting).length;
-  const due = all.filter(({ outcome, version }) => !outcome && version && isPresent(version)).length;
-  const secretProblems = [...problems.keys()].sort().slice(0, SECRET_PROBLEMS_MAX).map((problem) => {
-    const [reason = "", secret = ""] = problem.split(" ");
-    return { reason, secret, devices: problems.get(problem) ?? 0 };
-  });
+  const count = (matches: (standing: DeploymentStanding) => boolean | undefined) => all.filter(matches).length;
+  const targets = tally.size;
+  const ready = tally.succeeded.size;
+  const failed = tally.failed.size;
+  const pending = targets - ready - failed;
+  const waiting = count(({ isWaiting }) => isWaiting);
+  const due = count(isDue);
+  const failedReruns = count(({ hasFailedRerun }) => hasFailedRerun);
+  const secretProblems = countSecretProblems(all);
   return defined({
-    counts: { targets, ready, failed, pending: targets - ready - failed, waiting, due },
+    counts: { targets, ready, failed, pending, waiting, due },
     tally,
-    unhealthy: all.filter(({ isUnhealthy, version }) => isUnhealthy && version?.isOnline).length,
-    failedReruns: all.filter(({ hasFailedRerun }) => hasFailedRerun).length || undefined,
+    unhealthy: count(({ isUnhealthy, version }) => isUnhealthy && version?.isOnline),
+    failedReruns: failedReruns > 0 ? failedReruns : undefined,
     secretProblems: secretProblems.length > 0 ? secretProblems : undefined,
     isUnderWay: all.some(({ version }) => version?.slot === "uses"),
     isRemoving: all.some(({ isLeaving }) => isLeaving),
   });
+}
+
+function tallyOf(standings: ReadonlyMap<string, DeploymentStanding>): RolloutCount["tally"] {
+  const tally: RolloutCount["tally"] = new Tally();
+  for (const [id, { outcome }] of standings) tally.add(id, { counts: historyCountsOf(outcome), outcome });
+  return tally;
+}
+
+/** What one device adds to the counts in the rollout history. */
+function historyCountsOf(outcome: Outcome | undefined) {
+  if (outcome === undefined) return { targets: 1 };
+  if (outcome.kind === "succeeded") return { targets: 1, current: 1 };
+  if (outcome.reason === "RolledBack") return { targets: 1, rolledBack: 1 };
+  return { targets: 1, failed: 1 };
+}
+
+function isDue({ outcome, version }: DeploymentStanding): boolean {
+  return outcome === undefined && version !== undefined && isPresent(version);
+}
+
+/** Counts the devices that have each problem. Returns the first problems, sorted by reason and then by secret. */
+function countSecretProblems(standings: readonly DeploymentStanding[]): SecretProblem[] {
+  const counted = new Map<string, SecretProblem>();
+  for (const { reason, secret } of standings.flatMap(({ secretProblems = [] }) => secretProblems)) {
+    const key = `${reason} ${secret}`;
+    const devices = (counted.get(key)?.devices ?? 0) + 1;
+    counted.set(key, { reason, secret, devices });
+  }
+  const sorted = [...counted].sort(([a], [b]) => a < b ? -1 : 1);
+  return sorted.slice(0, SECRET_PROBLEMS_MAX).map(([, problem]) => problem);
 }
 
 /**
@@ -77,21 +101,45 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
  */
 export function showsValues({ records }: StagedDeployment, standings: readonly DeploymentStanding[]): boolean {
   const { values, version } = records;
-  if (values === undefined || standings.every((standing) => standing.values === undefined)) return false;
-  if (severityOf(values) !== severityOf(version)) return severityOf(values) > severityOf(version);
-  if (severityOf(values) > 0) {
-    // One failure can stop both rollouts. Show the one that is blamed for more failed devices. On a tie, show the newer
-    // one.
-    const countFailed = (part: Part) =>
-      standings.filter(({ [part]: target }) => target && hasFailedByChange(target)).length;
-    const lead = countFailed("values") - countFailed("version");
-    return lead === 0 ? values.startedAt >= (version?.startedAt ?? "") : lead > 0;
-  }
-  const isVersionDue = standings.some((one) => one.version?.slot !== undefined && one.values?.slot !== "uses");
-  const isVersionAtWork = !isStable(version) && (isVersionDue || version?.soaking !== undefined);
-  return !isStable(values) && !isVersionAtWork;
+  if (values === undefined) return false;
+  const affectsAnyDevice = standings.some((standing) => standing.values !== undefined);
+  if (!affectsAnyDevice) return false;
+
+  const valuesSeverity = severityOf(values);
+  const versionSeverity = severityOf(version);
+  if (valuesSeverity !== versionSeverity) return valuesSeverity > versionSeverity;
+  if (valuesSeverity === SEVERITY.none) return !isStable(values) && !isVersionInProgress(version, standings);
+
+  // One failure can stop both rollouts. Show the one that is blamed for more failed devices. On a tie, show the newer
+  // one.
+  const failedByValues = countFailedBy("values", standings);
+  const failedByVersion = countFailedBy("version", standings);
+  if (failedByValues !== failedByVersion) return failedByValues > failedByVersion;
+  return version === undefined || values.startedAt >= version.startedAt;
 }
 
-function severityOf({ dying, hold }: Pick<RolloutRecord, "dying" | "hold"> = {}): number {
-  return Number(dying !== undefined) + 2 * Number(hold !== undefined) + Number(holdRule(hold)?.isUrgent ?? false);
+function isVersionInProgress(record: RolloutRecord | undefined, standings: readonly DeploymentStanding[]): boolean {
+  if (isStable(record)) return false;
+  if (record?.soaking !== undefined) return true;
+  return standings.some(({ values, version }) => {
+    const needsVersion = version?.slot !== undefined;
+    const isInstallingValues = values?.slot === "uses";
+    return needsVersion && !isInstallingValues;
+  });
+}
+
+function countFailedBy(part: Part, standings: readonly DeploymentStanding[]): number {
+  const targets = standings.map((standing) => standing[part]);
+  return targets.filter((target) => target !== undefined && hasFailedByChange(target)).length;
+}
+
+/** How much trouble each state of a rollout means. `dying` adds to the severity of a hold. */
+const SEVERITY = { none: 0, dying: 1, hold: 2, urgentHold: 3 } as const;
+
+function severityOf(record: RolloutRecord | undefined): number {
+  const ofDying = record?.dying === undefined ? SEVERITY.none : SEVERITY.dying;
+  const rule = holdRule(record?.hold);
+  if (rule === undefined) return ofDying;
+  const ofHold = rule.isUrgent ? SEVERITY.urgentHold : SEVERITY.hold;
+  return ofHold + ofDying;
 }

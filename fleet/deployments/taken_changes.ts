@@ -6,6 +6,7 @@
  */
 import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { TakenChange } from "../rollout/change.ts";
+import { parseContentName } from "./ran_well.ts";
 import { changedAtMs, type Report, reportedVersion } from "./reports.ts";
 import { subjectOf } from "./staged_deployment.ts";
 
@@ -20,7 +21,8 @@ export function takenChanges(uid: string, entry: DeviceEntry | undefined, report
   const subject = subjectOf(uid, "version");
   // Also list the workloads that ran well on this device earlier. The failure analysis compares the devices that got a
   // workload with those that did not. Without this list, it would put this device in the second group.
-  const earlier = entry?.ranWell.map((name) => ({ subject, content: name.split(".")[0] ?? name, atMs: 0 })) ?? [];
+  const ranWell = entry?.ranWell.map(parseContentName) ?? [];
+  const earlier = ranWell.map(({ version }) => ({ subject, content: version, atMs: 0 }));
   const workloads = [{ subject, content, atMs }, ...earlier];
   if (entry?.round === undefined) return workloads;
   // Work out when the device's secrets and labels (its "values") changed. If a failure would be blamed on them, use the

@@ -7,6 +7,7 @@
  */
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
+import { parseContentName } from "../deployments/ran_well.ts";
 import { changedAtMs, foundReport } from "../deployments/reports.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
 import { isSoonAfter, SOON_AFTER_MS } from "../liveness/exposure.ts";
@@ -199,7 +200,7 @@ function deploymentChanges(
  * @param ranWell The `version.values` pairs that the device has run successfully, newest first
  */
 function whatIsNew(ranWell: readonly string[], version: string | undefined, values: string | undefined) {
-  const contents = ranWell.map((name) => name.split(".")).map(([version, values]) => ({ version, values }));
+  const contents = ranWell.map(parseContentName);
   const earlier = contents.filter((content) => content.version !== version || content.values !== values);
   return {
     areOnlyValuesNew: earlier.length > 0 && earlier[0]?.version === version,

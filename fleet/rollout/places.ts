@@ -12,7 +12,7 @@ import { judgedSinceMs } from "./analysis.ts";
 import { type Attempt, judgeAttempt, type SoakFacts } from "./attempt.ts";
 import type { RolloutFacts } from "./change.ts";
 import { isTurnOf, placesOf } from "./gate.ts";
-import { fellSilent, isPresent, type Target, UNKNOWN_ARCHITECTURE, UNNOTICED_MS } from "./target.ts";
+import { architectureOf, fellSilent, isPresent, type Target, UNKNOWN_ARCHITECTURE, UNNOTICED_MS } from "./target.ts";
 
 /**
  * Devices that already have the change are added to ("adopted" by) the current wave, but only until it has this many
@@ -21,6 +21,7 @@ import { fellSilent, isPresent, type Target, UNKNOWN_ARCHITECTURE, UNNOTICED_MS 
 const ADOPTED_MAX = WAVE_SIZE_MAX - 2 * FIRST_WAVE_SIZE;
 
 export type WaveFacts = RolloutFacts & SoakFacts;
+type DeviceAttempt = Attempt & { readonly id: string };
 
 export function newCohort(name: string): Cohort {
   return { name, wave: 1, size: FIRST_WAVE_SIZE, offered: [], started: [], succeeded: [], soaks: [] };
@@ -33,7 +34,9 @@ export function newCohort(name: string): Cohort {
  * already had a trial, there is no second one.
  */
 export function mustSoak({ hasSoaked, wave }: Cohort, { targets }: RolloutFacts): boolean {
-  return wave === 1 && !(hasSoaked && targets.size <= FIRST_WAVE_SIZE);
+  if (wave !== 1) return false;
+  const hasLaterWave = targets.size > FIRST_WAVE_SIZE;
+  return hasLaterWave || !hasSoaked;
 }
 
 /** Decides whether a device that has started to install the change has passed, has failed or is still trying. */
@@ -44,30 +47,57 @@ export function attemptIn(cohort: Cohort, id: string, facts: WaveFacts): Attempt
   return judgeAttempt(facts.targets.get(id), soak, { nowMs, soakMs, isOutage });
 }
 
+/** Judges every device that has started in a cohort's current wave. */
+function attemptsIn(cohort: Cohort, facts: WaveFacts): DeviceAttempt[] {
+  return cohort.started.map((id) => ({ id, ...attemptIn(cohort, id, facts) }));
+}
+
 /** Returns the cohorts with updated lists: which devices have started, have passed or have dropped out of the wave. */
 export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] {
   const known = (record.cohorts ?? []).map((cohort) => withoutIdentified(cohort, record, facts));
-  const listed = new Set(known.flatMap(placesOf));
+  const unlisted = unlistedByCohort(known, record, facts);
+  const names = [...unlisted.keys()].slice(0, COHORTS_MAX).sort();
+  return names.map((name) => {
+    const cohort = known.find((cohort) => cohort.name === name) ?? newCohort(name);
+    const isPastWaves = cohort.size === undefined;
+    if (isPastWaves) return cohort;
+    const adopting = withAdopted(cohort, unlisted.get(name) ?? []);
+    const started = withStarts(adopting, record, facts);
+    return withResults(started, facts);
+  });
+}
+
+/**
+ * Collects, for each cohort that takes part in the rollout, the devices that have the change but are missing from the
+ * rollout's record. That happens after a retry, a restore from backup, or the loss of the record.
+ */
+function unlistedByCohort(known: readonly Cohort[], record: RolloutRecord, facts: WaveFacts): Map<string, string[]> {
   const sinceMs = judgedSinceMs(record, facts.nowMs);
-  // Collect, for each cohort, the devices that have the change but are missing from the rollout's record. That happens
-  // after a retry, a restore from backup, or the loss of the record.
+  const listed = new Set(known.flatMap(placesOf));
   const begun = known.filter((cohort) => cohort.wave > 1 || placesOf(cohort).length > 0);
-  const unlisted = new Map(begun.map(({ name }) => [name, [] as string[]]));
+  const unlisted = new Map<string, string[]>(begun.map(({ name }) => [name, []]));
   for (const [id, target] of facts.targets) {
-    // In a rollback from v2 to v1, some devices still run v1 because they never got v2. They take no part.
-    const hasKeptIt = (target.stage === "done" || !target.isOnline) && (target.tookAtMs ?? Infinity) < sinceMs;
-    if (target.prior === "ranWell" || hasKeptIt) continue;
+    if (target.prior === "ranWell" || hasKeptVersion(target, sinceMs)) continue;
     const hasChange = target.toldAtMs !== undefined || fellSilent(target, sinceMs) || isUnsoaked(target, facts);
-    if (!unlisted.has(target.cohort) && (hasChange || target.stage === "due")) unlisted.set(target.cohort, []);
+    const takesPart = hasChange || target.stage === "due";
+    if (takesPart && !unlisted.has(target.cohort)) unlisted.set(target.cohort, []);
     if (hasChange && !listed.has(id)) unlisted.get(target.cohort)?.push(id);
   }
-  return [...unlisted].slice(0, COHORTS_MAX).sort(([a], [b]) => a < b ? -1 : 1).map(([name, ids]) => {
-    const cohort = known.find((cohort) => cohort.name === name) ?? newCohort(name);
-    if (cohort.size === undefined) return cohort;
-    const adopted = ids.slice(0, Math.max(0, ADOPTED_MAX - placesOf(cohort).length));
-    const placed = withStarts({ ...cohort, offered: [...cohort.offered, ...adopted] }, record, facts);
-    return withResults(placed, facts);
-  });
+  return unlisted;
+}
+
+/**
+ * Whether a device has had the rollout's version since before `sinceMs`. In a rollback from v2 to v1, some devices
+ * still run v1 because they never got v2. They take no part.
+ */
+function hasKeptVersion({ isOnline, stage, tookAtMs }: Target, sinceMs: number): boolean {
+  const installedEarlier = tookAtMs !== undefined && tookAtMs < sinceMs;
+  return installedEarlier && (stage === "done" || !isOnline);
+}
+
+function withAdopted(cohort: Cohort, ids: readonly string[]): Cohort {
+  const room = Math.max(0, ADOPTED_MAX - placesOf(cohort).length);
+  return { ...cohort, offered: [...cohort.offered, ...ids.slice(0, room)] };
 }
 
 /**
@@ -78,22 +108,27 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
  * passed. It also stays if the move would lose its soak, or a failure that a user has excused.
  */
 function withoutIdentified(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: WaveFacts): Cohort {
-  const { excused = 0, name, soaks } = cohort;
-  if (!name.startsWith(UNKNOWN_ARCHITECTURE) || cohort.wave > 1 || excused > 0) return cohort;
+  const { excused = 0, leaving, name, offered, soaks, started, wave } = cohort;
+  if (!hasUnknownArchitecture(name) || wave > 1 || excused > 0) return cohort;
   const sinceMs = judgedSinceMs(record, nowMs);
   const stays = (id: string) => {
     const target = targets.get(id);
-    if (!hasBegun(target, sinceMs) || target?.cohort.startsWith(UNKNOWN_ARCHITECTURE)) return true;
-    const { wave = 1 } = record.cohorts?.find((own) => own.name === target?.cohort) ?? {};
-    return wave > 1 || soaks.some((soaking) => soaking.id === id);
+    if (target === undefined || hasUnknownArchitecture(target.cohort) || !hasBegun(target, sinceMs)) return true;
+    const ownCohort = record.cohorts?.find((other) => other.name === target.cohort);
+    const isOwnPastFirstWave = ownCohort !== undefined && ownCohort.wave > 1;
+    const isSoaking = soaks.some((soaking) => soaking.id === id);
+    return isOwnPastFirstWave || isSoaking;
   };
-  const { leaving, offered, started } = cohort;
   return defined({
     ...cohort,
     offered: offered.filter(stays),
     started: started.filter(stays),
     leaving: leaving?.filter(stays),
   });
+}
+
+function hasUnknownArchitecture(cohort: string): boolean {
+  return architectureOf(cohort) === UNKNOWN_ARCHITECTURE;
 }
 
 /**
@@ -103,17 +138,19 @@ function withoutIdentified(cohort: Cohort, record: RolloutRecord, { nowMs, targe
 function isUnsoaked(target: Target, { nowMs, soakMs }: WaveFacts): boolean {
   const { heartbeatAtMs = nowMs - UNNOTICED_MS, isOnline, prior, process, stage, tookAtMs } = target;
   const hasInstalled = stage === "done" && tookAtMs !== undefined && prior !== "unfit";
-  return hasInstalled && isOnline && heartbeatAtMs < (process?.sinceMs ?? 0) + soakMs;
+  const soakEndsMs = (process?.sinceMs ?? 0) + soakMs;
+  return hasInstalled && isOnline && heartbeatAtMs < soakEndsMs;
 }
 
 /**
  * Whether a device has begun to install the change. A device that postpones the change can already have the stage
  * `underWay`. It does not count, because it has changed nothing yet.
  */
-function hasBegun(target: Target | undefined, sinceMs: number): boolean {
-  if (target !== undefined && fellSilent(target, sinceMs)) return true;
-  const { deferral, stage } = target ?? {};
-  return stage === "done" || stage === "failed" || (stage === "underWay" && deferral === undefined);
+function hasBegun(target: Target, sinceMs: number): boolean {
+  if (fellSilent(target, sinceMs)) return true;
+  const { deferral, stage } = target;
+  if (stage === "underWay") return deferral === undefined;
+  return stage === "done" || stage === "failed";
 }
 
 /**
@@ -125,23 +162,29 @@ function hasBegun(target: Target | undefined, sinceMs: number): boolean {
 function withStarts(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: WaveFacts): Cohort {
   const sinceMs = judgedSinceMs(record, nowMs);
   const { leaving = [], offered } = cohort;
-  const isLeaving = new Set(leaving);
-  const keepsOffer = (id: string) => {
+  const wasDropped = new Set(leaving);
+  const nextListOf = (id: string) => {
     const target = targets.get(id);
-    const needsPlace = target?.cohort === cohort.name && target.prior !== "ranWell" && target.stage !== "incapable";
-    return needsPlace && !target.isOutsideWindow && isTurnOf(record, id, target.skipsCanaries) && !isLeaving.has(id);
+    if (target === undefined) return "dropped";
+    if (hasBegun(target, sinceMs)) return "starting";
+    const hasTurn = !target.isOutsideWindow && isTurnOf(record, id, target.skipsCanaries);
+    const keepsOffer = hasTurn && needsPlaceIn(cohort, target) && !wasDropped.has(id);
+    if (keepsOffer) return "offered";
+    const couldStillStart = target.toldAtMs !== undefined;
+    return couldStillStart ? "leaving" : "dropped";
   };
-  const { started = [], staying = [], going = [] } = Object.groupBy([...offered, ...leaving], (id) => {
-    if (hasBegun(targets.get(id), sinceMs)) return "started";
-    return keepsOffer(id) ? "staying" : "going";
-  });
-  const stillTold = going.filter((id) => targets.get(id)?.toldAtMs !== undefined);
+  const next = Object.groupBy([...offered, ...leaving], nextListOf);
+  const stillStarted = cohort.started.filter((id) => !targets.get(id)?.hasMissedWindow);
   return defined({
     ...cohort,
-    offered: staying,
-    leaving: stillTold.length === 0 ? undefined : stillTold,
-    started: cohort.started.filter((id) => !targets.get(id)?.hasMissedWindow).concat(started),
+    offered: next.offered ?? [],
+    leaving: next.leaving,
+    started: stillStarted.concat(next.starting ?? []),
   });
+}
+
+function needsPlaceIn({ name }: Cohort, { cohort, prior, stage }: Target): boolean {
+  return cohort === name && prior !== "ranWell" && stage !== "incapable";
 }
 
 /**
@@ -151,10 +194,11 @@ function withStarts(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: W
  * break one device after another.
  */
 function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
-  const attempts = cohort.started.map((id) => ({ id, ...attemptIn(cohort, id, facts) }));
+  const attempts = attemptsIn(cohort, facts);
   const passed = attempts.filter(({ result }) => result === "passed");
   const open = attempts.filter(({ result }) => result !== "passed");
-  const soaks = mustSoak(cohort, facts) ? open.flatMap(({ id, soak }) => soak ? { id, soak } : []) : [];
+  const openSoaks = open.flatMap(({ id, soak }) => soak === undefined ? [] : [{ id, soak }]);
+  const soaks = mustSoak(cohort, facts) ? openSoaks : [];
   return {
     ...cohort,
     started: open.map(({ id }) => id),
@@ -172,7 +216,8 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
  */
 export function isAway(target: Target, { nowMs, overdueMs }: RolloutFacts): boolean {
   const { deferral } = target;
-  return !isPresent(target) || (deferral !== undefined && nowMs - deferral.sinceMs >= overdueMs);
+  const hasPostponedTooLong = deferral !== undefined && nowMs - deferral.sinceMs >= overdueMs;
+  return !isPresent(target) || hasPostponedTooLong;
 }
 
 /** Whether the device would be unable to install the change now, even if the rollout let it start. */
@@ -188,20 +233,27 @@ export function isIdle(target: Target | undefined, facts: RolloutFacts): boolean
  * change or has passed, the rollout must wait for that device. It then counts, unless a user has run `proceed`.
  */
 export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): number {
-  const first = cohorts.filter((cohort) => mustSoak(cohort, facts));
-  const starting = first.flatMap(({ offered }) => offered).filter((id) => !isIdle(facts.targets.get(id), facts));
-  const attempts = first.flatMap((cohort) => cohort.started.map((id) => ({ id, ...attemptIn(cohort, id, facts) })));
-  const active = starting.length + attempts.filter(({ result }) => result === "underWay").length;
-  if (active > 0 || facts.soakMs === 0 || first.some(({ excused }) => excused)) return active;
+  const firstWaves = cohorts.filter((cohort) => mustSoak(cohort, facts));
+  const offered = firstWaves.flatMap((cohort) => cohort.offered);
+  const starting = offered.filter((id) => !isIdle(facts.targets.get(id), facts));
+  const attempts = firstWaves.flatMap((cohort) => attemptsIn(cohort, facts));
+  const underWay = attempts.filter(({ result }) => result === "underWay");
+  const active = starting.length + underWay.length;
+  if (active > 0) return active;
+  const hasUserProceeded = firstWaves.some(({ excused = 0 }) => excused > 0);
+  if (facts.soakMs === 0 || hasUserProceeded) return 0;
+  return countAwaitedSoaks(attempts, facts);
+}
 
-  const runsChange = (id: string) => facts.targets.get(id)?.stage === "done";
-  const interrupted = attempts.filter(({ id, result }) =>
-    runsChange(id) && (result === "paused" || result === "withdrawn")
-  );
-  if (interrupted.length === 0) return 0;
+/** Counts the devices that went offline or on hold during their soak. Returns 0 if any other device has passed. */
+function countAwaitedSoaks(attempts: readonly DeviceAttempt[], { targets }: WaveFacts): number {
+  const runsChange = (id: string) => targets.get(id)?.stage === "done";
+  const interrupted = attempts.filter(({ result }) => result === "paused" || result === "withdrawn");
+  const awaited = interrupted.filter(({ id }) => runsChange(id));
+  if (awaited.length === 0) return 0;
   const unpassed = new Set(attempts.map(({ id }) => id));
-  const hasOnePassed = facts.targets.keys().some((id) => runsChange(id) && !unpassed.has(id));
-  return hasOnePassed ? 0 : interrupted.length;
+  const hasOnePassed = targets.keys().some((id) => runsChange(id) && !unpassed.has(id));
+  return hasOnePassed ? 0 : awaited.length;
 }
 
 /**
@@ -213,19 +265,22 @@ export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): numb
 export function waveStatus(cohort: Cohort, soaking = 0): WaveStatus {
   const { name, size, soaks, started, succeeded, wave } = cohort;
   if (size === undefined) return { cohort: name, number: wave };
+  const soakingInWave = Math.min(soaks.length, soaking);
   return defined({
     cohort: name,
     number: wave,
     size: Math.max(size, placesOf(cohort).length),
     started: started.length + succeeded.length,
     succeeded: succeeded.length,
-    soaking: Math.min(soaks.length, soaking) || undefined,
+    soaking: soakingInWave > 0 ? soakingInWave : undefined,
   });
 }
 
 /** Describes a wave, such as `wave 1 of aarch64 compiled (up to 10 devices): 10 started, 3 soaking, 6 succeeded`. */
 export function waveText({ cohort, number, size, soaking, started = 0, succeeded = 0 }: WaveStatus): string {
   if (size === undefined) return `wave ${number} of ${cohort}: all remaining devices`;
-  const progress = [`${started} started`, ...soaking ? [`${soaking} soaking`] : [], `${succeeded} succeeded`];
+  const progress = [`${started} started`];
+  if (soaking) progress.push(`${soaking} soaking`);
+  progress.push(`${succeeded} succeeded`);
   return `wave ${number} of ${cohort} (up to ${size} devices): ${progress.join(", ")}`;
 }

@@ -138,6 +138,12 @@ export function cohortName(arch: string | undefined, variant?: string): string {
   return variant === undefined ? name : `${name} ${variant}`;
 }
 
+/** Reads the architecture from a name that {@link cohortName} has built. */
+export function architectureOf(cohort: string): string {
+  const [architecture = ""] = cohort.split(" ");
+  return architecture;
+}
+
 /** Whether a device has the canary label. Tasks use this rule too. */
 export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<string, string>> }): boolean {
   return Object.hasOwn(labels, CANARY_LABEL) && labels[CANARY_LABEL] === CANARY_VALUE;

@@ -10,7 +10,7 @@ import { isTurnOf, placesOf } from "./gate.ts";
 import { isHoldInherited } from "./migration.ts";
 import { attemptIn, type WaveFacts } from "./places.ts";
 import type { Member } from "./sample.ts";
-import { isImpaired, type Target, UNKNOWN_ARCHITECTURE } from "./target.ts";
+import { architectureOf, isImpaired, type Target, UNKNOWN_ARCHITECTURE } from "./target.ts";
 
 /** The next wave can begin while up to 1/N of this wave's devices are unfinished, because some are always slow. */
 export const SLOW_ONE_IN = 5;
@@ -65,7 +65,7 @@ export interface Wave {
  */
 export function wavesOf(record: RolloutRecord, facts: WaveFacts): Wave[] {
   const limited = record.cohorts?.filter(({ size }) => size !== undefined) ?? [];
-  const architecture = ({ name }: Cohort) => name.split(" ")[0];
+  const architecture = ({ name }: Cohort) => architectureOf(name);
   // A cohort is a group of similar devices. All cohorts of one architecture share a single first wave. A cohort of
   // unknown architecture could belong to any of them, so it shares with all.
   const shareFirstWave = (a: Cohort, b: Cohort) =>

@@ -200,12 +200,38 @@ function secretChange(
   return defined({ ...subjectOf(record), version, action: record?.versions[0]?.isRestored ? "restored" : undefined });
 }
 
-/** Lists a device's problems with secrets, each as a reason and a secret's name, such as `NotSet db-password`. */
-export function secretProblemsOf(workload: PodmanV0, source: ValueSource, current?: CurrentEntry): string[] {
-  return namedBy(workload).secrets.flatMap((name) => {
-    const [first, second] = source.catalog.candidates("secret", name, source);
-    if (first === undefined) return keptVersion(name, source, current) === undefined ? [] : `NotSet ${name}`;
-    if (!takesSecrets(source)) return source.status?.agentVersion === undefined ? [] : `AgentTooOld ${name}`;
-    return first.group !== undefined && second !== undefined ? `GroupsOverlap ${name}` : [];
+/** A reason why one device may not have the expected value of a secret. */
+export interface DeviceSecretProblem {
+  readonly reason: "AgentTooOld" | "GroupsOverlap" | "NotSet";
+  readonly secret: string;
+}
+
+/** Lists a device's problems with the secrets that a workload uses. */
+export function secretProblemsOf(
+  workload: PodmanV0,
+  source: ValueSource,
+  current?: CurrentEntry,
+): DeviceSecretProblem[] {
+  return namedBy(workload).secrets.flatMap((secret) => {
+    const reason = problemWith(secret, source, current);
+    return reason === undefined ? [] : [{ reason, secret }];
   });
+}
+
+function problemWith(
+  secret: string,
+  source: ValueSource,
+  current: CurrentEntry | undefined,
+): DeviceSecretProblem["reason"] | undefined {
+  const [first, second] = source.catalog.candidates("secret", secret, source);
+  if (first === undefined) {
+    const keepsOldValue = keptVersion(secret, source, current) !== undefined;
+    return keepsOldValue ? "NotSet" : undefined;
+  }
+  if (!takesSecrets(source)) {
+    const hasReported = source.status?.agentVersion !== undefined;
+    return hasReported ? "AgentTooOld" : undefined;
+  }
+  const isSetForSeveralGroups = first.group !== undefined && second !== undefined;
+  return isSetForSeveralGroups ? "GroupsOverlap" : undefined;
 }

@@ -20,7 +20,8 @@ import {
   type StagedDeployment,
   type WorkloadView,
 } from "../deployments/staged_deployment.ts";
-import { contentName, type DeploymentStanding, ranWell, standingOf } from "../deployments/standing.ts";
+import { contentName, ranWell, type WorkloadDigests } from "../deployments/ran_well.ts";
+import { type DeploymentStanding, standingOf } from "../deployments/standing.ts";
 import { valuesFor, valuesWith } from "../deployments/values.ts";
 import { wasAbsentDuring } from "../liveness/absences.ts";
 import { cohortName, isCanary, SITE_LABEL, type Target } from "../rollout/target.ts";
@@ -48,12 +49,6 @@ export interface Wait {
 
 export interface WindowStanding extends DeploymentStanding {
   readonly wait?: Wait | undefined;
-}
-
-/** The hashes of a deployment's workload (`version`), and of the secrets and labels that it uses (`values`). */
-export interface WorkloadDigests {
-  readonly version: string;
-  readonly values?: string | undefined;
 }
 
 /** The device's present or next window. Undefined if the spec has no window, or the time zone is unknown. */
