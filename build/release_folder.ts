@@ -268,6 +268,8 @@ async function copySupport(folder: string): Promise<void> {
   }
   await Deno.copyFile(join(REPOSITORY_ROOT, "deploy", "control-plane.sh"), join(folder, "control-plane.sh"));
   await Deno.chmod(join(folder, "control-plane.sh"), 0o644);
+  await Deno.copyFile(join(REPOSITORY_ROOT, "deploy", "copy-docker-data.sh"), join(folder, "copy-docker-data.sh"));
+  await Deno.chmod(join(folder, "copy-docker-data.sh"), 0o755);
   await writeInstaller(folder);
 }
 

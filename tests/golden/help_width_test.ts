@@ -6,8 +6,9 @@ import { HELP_TEXT as UPDATER_HELP } from "../../updater/command_line.ts";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { runProgram } from "../../testing/run_program.ts";
 
-Deno.test("the help of the agent, the operator, the updater and the installer fits 80 columns", async () => {
+Deno.test("the help of the agent, the operator, the updater and the scripts fits 80 columns", async () => {
   const installerHelp = await runProgram(join(REPOSITORY_ROOT, "install.sh"), ["--help"]);
-  const lines = [AGENT_HELP, OPERATOR_HELP, UPDATER_HELP, installerHelp].flatMap((text) => text.split("\n"));
+  const copyHelp = await runProgram(join(REPOSITORY_ROOT, "deploy", "copy-docker-data.sh"), ["--help"]);
+  const lines = [AGENT_HELP, OPERATOR_HELP, UPDATER_HELP, installerHelp, copyHelp].flatMap((text) => text.split("\n"));
   assertEquals(lines.filter(({ length }) => length > 80), []);
 });

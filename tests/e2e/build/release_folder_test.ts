@@ -57,7 +57,9 @@ Deno.test("a release folder matches its manifest and checksums, and is reproduci
       const { mode, size } = await Deno.stat(join(release, path));
       assertEquals([size, (mode ?? 0) & 0o777], [sizeBytes, 0o755]);
     }
-    assertEquals(((await Deno.stat(join(release, "install.sh"))).mode ?? 0) & 0o777, 0o755);
+    for (const script of ["install.sh", "copy-docker-data.sh"]) {
+      assertEquals(((await Deno.stat(join(release, script))).mode ?? 0) & 0o777, 0o755, script);
+    }
     for (const unit of ["fleet-agent.service", "fleet-updater.service"]) {
       assertMatch(await Deno.readTextFile(join(release, "systemd", unit)), /^Type=notify$/m);
     }
