@@ -129,7 +129,7 @@ async function runEffect(context: StepContext, effect: SystemEffect, signal: Abo
     case "UpgradePackages":
       return eventOf(await packages.upgrade(effect, signal), { kind: "PackagesUpgraded" });
     case "AuditPackages":
-      return await audit(context, signal).catch(diskFailure);
+      return await audit(context, effect, signal).catch(diskFailure);
     case "Reboot":
       await context.settings?.retry(effect.attemptId, signal);
       // A real reboot ends this process. So if `host.reboot` resolves without an error, the reboot did not start.
@@ -207,7 +207,7 @@ async function simulate(
     downloadBytes,
     rebootDue: await host.isRebootDue() || needsBoot(await settings?.read() ?? null),
     bootRisks: await fallback.risksOf(plan),
-    missingSettings: changesNothing ? await packages.missingSettings?.(signal) : undefined,
+    missingSettings: changesNothing ? await packages.missingSettings?.(signal, effect) : undefined,
   });
 }
 
@@ -225,7 +225,11 @@ async function download(
   return { kind: "PackagesDownloaded", fallback: await fallback.activate(signal) };
 }
 
-async function audit({ packages, fallback }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
+async function audit(
+  { packages, fallback }: StepContext,
+  scope: UpgradeScope,
+  signal: AbortSignal,
+): Promise<SystemEvent> {
   const result = await packages.inspect(signal, { waits: true });
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   await packages.tidy(signal);
@@ -234,7 +238,7 @@ async function audit({ packages, fallback }: StepContext, signal: AbortSignal): 
     return failureEvent("AuditFailed", `packages are not in a final state: ${shortList(unfinished)}`);
   }
   await fallback.release(signal);
-  return defined({ kind: "PackagesAudited", missingSettings: await packages.missingSettings?.(signal) });
+  return defined({ kind: "PackagesAudited", missingSettings: await packages.missingSettings?.(signal, scope) });
 }
 
 function isDiskError(error: unknown): error is FleetError {

@@ -90,9 +90,9 @@ export interface PackageManager {
   upgrade(change: PackageChange, signal: AbortSignal): Promise<StepResult>;
   /**
    * Says why the latest settings in the fleet's repository are not installed. Undefined if they are, if there are none,
-   * or if root holds the package.
+   * or if root holds the package. A device that has settings, and has skipped that repository, may lack the latest.
    */
-  missingSettings?(signal: AbortSignal): Promise<string | undefined>;
+  missingSettings?(signal: AbortSignal, scope?: UpgradeScope): Promise<string | undefined>;
   /** Removes old kernels that the package manager marks as unused. Best effort; outlives the updater. */
   removeOldKernels(attemptId: string, signal: AbortSignal, scope?: KernelScope): Promise<void>;
   /** Removes downloaded archives and stored results. Best effort; never throws. */

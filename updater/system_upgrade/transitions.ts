@@ -86,7 +86,7 @@ export type SystemEffect =
   /** Fetch the archives, then activate the boot fallback. */
   | { readonly kind: "DownloadPackages" } & UpgradeScope
   | { readonly kind: "UpgradePackages" } & PackageChange
-  | { readonly kind: "AuditPackages" }
+  | { readonly kind: "AuditPackages" } & UpgradeScope
   /** Put undecided settings in place for another trial, then reboot. */
   | { readonly kind: "Reboot"; readonly attemptId: string }
   /** The new kernel has booted, so those that apt marks as unused can be removed. */
@@ -205,7 +205,7 @@ function stateOf(
     case "upgrading":
       return { rows: UPGRADING, effect: { kind: "UpgradePackages", attemptId, mayRemove, ...scope } };
     case "auditing":
-      return { rows: AUDITING, effect: { kind: "AuditPackages" } };
+      return { rows: AUDITING, effect: { kind: "AuditPackages", ...scope } };
     case "rebooting":
       return { rows: REBOOTING, effect: { kind: "Reboot", attemptId } };
     case "succeeded":

@@ -60,13 +60,16 @@ async function subscribedDisk(): Promise<MemoryFileSystem> {
 }
 
 /** Asks the updater's package manager about the system that `write` puts into a folder. */
-async function askApt<T>(write: (folder: string) => Promise<void>, ask: (apt: AptPackageManager) => Promise<T>) {
+async function askApt<T>(
+  write: (folder: string) => Promise<void>,
+  ask: (apt: AptPackageManager, folder: string) => Promise<T>,
+) {
   const folder = await Deno.makeTempDir({ prefix: "fleet-packages-" });
   try {
     await write(folder);
     const update = await runIn(folder, ["apt-get", "update"]);
     assert(update.succeeded, update.lines.join("\n"));
-    return await ask(packageManagerIn(folder, await subscribedDisk()));
+    return await ask(packageManagerIn(folder, await subscribedDisk()), folder);
   } finally {
     await Deno.remove(folder, { recursive: true });
   }
@@ -181,5 +184,24 @@ testWithApt("settings that the fleet offers but the device lacks are missing, un
   for (const [versions, expected] of cases) {
     const missing = await askApt((folder) => writeSettings(folder, versions), (apt) => apt.missingSettings(NEVER));
     assertMatch(missing ?? "none", expected, JSON.stringify(versions));
+  }
+});
+
+testWithApt("a device that has settings may lack the latest if it skips the fleet's repository", async () => {
+  const outdated = "settings 1 may be outdated: apt skipped the fleet's repository";
+  const cases: [SettingsVersions, string, string | undefined][] = [
+    [{ installed: "1", fleet: "2", other: "1" }, "fleet", outdated],
+    [{ installed: "1", fleet: "2", other: "1", selection: "hold" }, "fleet", undefined],
+    [{ fleet: "2", other: "1" }, "fleet", undefined],
+    [{ installed: "1", fleet: "1", other: "1" }, "repository", undefined],
+  ];
+  for (const [versions, gone, expected] of cases) {
+    const missing = await askApt((folder) => writeSettings(folder, versions), async (apt, folder) => {
+      await Deno.remove(`${folder}/${gone}`, { recursive: true });
+      const refreshed = await apt.refresh(NEVER);
+      assertEquals(refreshed.ok && refreshed.value.skippedSources?.length, 1, JSON.stringify(refreshed));
+      return await apt.missingSettings(NEVER, { isPartial: true });
+    });
+    assertEquals(missing, expected, JSON.stringify(versions));
   }
 });

@@ -177,8 +177,8 @@ const SKIPPED_END = ["failed", "SourcesSkipped", `upgraded without ${SKIPPED_SOU
 Deno.test("a run that has skipped a source upgrades, audits and reboots, and then fails with the source's name", () => {
   const steps = (["PackagesDownloaded", "PackagesUpgraded", "PackagesAudited"] as const).map((kind) => ({ kind }));
   const { ledger, effects } = afterSkipping(SIMULATED, ...steps);
-  const partial = ["SimulateUpgrade", "DownloadPackages", "UpgradePackages"].map((name) => `${name} (partial)`);
-  assertEquals(effects, [...partial, "AuditPackages", "Reboot"]);
+  const partial = ["SimulateUpgrade", "DownloadPackages", "UpgradePackages", "AuditPackages"];
+  assertEquals(effects, [...partial.map((name) => `${name} (partial)`), "Reboot"]);
   const { record, effect } = recoverRun(ledger, NEXT_BOOT, LATER_MS);
   assertEquals([endOf(record), effect?.kind, record.rebootOwedBootId], [SKIPPED_END, "RemoveOldKernels", undefined]);
   // Earlier updaters know this reason, and would refuse the ledger for a new one.

@@ -153,16 +153,24 @@ export function policyCommand(names: readonly string[]): CommandWords {
 /** The apt source file that `install.sh --apt-repository` writes, relative to `/etc/apt`. */
 export const FLEET_SOURCE = "sources.list.d/harmony-fleet.sources";
 
-/** Like {@link policyCommand}, as if the fleet's repository were the only source. Leaves apt's cache files alone. */
+/** Makes the fleet's repository apt's only source, and leaves apt's cache files alone. */
+const ONLY_FLEET_SOURCE = [
+  `Dir::Etc::SourceList=${FLEET_SOURCE}`,
+  "Dir::Etc::SourceParts=/dev/null",
+  "Dir::Cache::pkgcache=",
+  "Dir::Cache::srcpkgcache=",
+].flatMap((setting) => ["-o", setting]);
+
+const WITHOUT_PINS = ["-o", "Dir::Etc::Preferences=/dev/null", "-o", "Dir::Etc::PreferencesParts=/dev/null"];
+
+/** Like {@link policyCommand}, as if the fleet's repository were the only source. */
 export function fleetPolicyCommand(name: string, { ignoresPins = false } = {}): CommandWords {
-  const settings = [
-    `Dir::Etc::SourceList=${FLEET_SOURCE}`,
-    "Dir::Etc::SourceParts=/dev/null",
-    "Dir::Cache::pkgcache=",
-    "Dir::Cache::srcpkgcache=",
-    ...ignoresPins ? ["Dir::Etc::Preferences=/dev/null", "Dir::Etc::PreferencesParts=/dev/null"] : [],
-  ];
-  return [...policyCommand([name]), ...settings.flatMap((setting) => ["-o", setting])];
+  return [...policyCommand([name]), ...ONLY_FLEET_SOURCE, ...ignoresPins ? WITHOUT_PINS : []];
+}
+
+/** Prints the path of each package list that the device has of the fleet's repository. Needs no lock. */
+export function fleetIndexCommand(): CommandWords {
+  return ["apt-get", "indextargets", "--format=$(FILENAME)", "Identifier: Packages", ...ONLY_FLEET_SOURCE];
 }
 
 /** Prints the package's name if root has put the package on hold. Needs no lock. */

@@ -46,6 +46,7 @@ import {
   dependencyCheckCommand,
   downloadCommand,
   FLEET_SOURCE,
+  fleetIndexCommand,
   fleetPolicyCommand,
   indexFilesCommand,
   kernelsCommand,
@@ -237,14 +238,23 @@ export class AptPackageManager implements PackageManager {
     return own.installed === undefined ? [] : [`${SETTINGS_PACKAGE}=${own.installed}`];
   }
 
-  async missingSettings(signal: AbortSignal): Promise<string | undefined> {
+  async missingSettings(signal: AbortSignal, { isPartial = false }: UpgradeScope = {}): Promise<string | undefined> {
     if (!await this.#isSubscribed()) return undefined;
     const policies = await this.#policies(fleetPolicyCommand(SETTINGS_PACKAGE, { ignoresPins: true }), signal);
     const own = policies.get(SETTINGS_PACKAGE);
-    if (own === undefined || own.candidate === own.installed || await this.#areSettingsHeld(signal)) return undefined;
+    if (own === undefined || await this.#areSettingsHeld(signal)) return undefined;
+    if (own.candidate === own.installed) {
+      const isUnknown = isPartial && await this.#lacksFleetIndex(signal);
+      return isUnknown ? `settings ${own.installed} may be outdated: apt skipped the fleet's repository` : undefined;
+    }
     const run = await this.#simulateSettings(own.candidate, { isPartial: false, additions: [] }, signal);
     const cause = parseRefusal(wholeOutput(run)) || "apt kept them back, as it does for a pin or a skipped source";
     return bounded(`settings ${own.candidate} were not installed: ${cause}`);
+  }
+
+  async #lacksFleetIndex(signal: AbortSignal): Promise<boolean> {
+    const run = await this.#options.command(fleetIndexCommand(), APT_LOOK_TIMEOUT_MS, signal);
+    return run.succeeded && run.stdout.trim() === "";
   }
 
   async #areSettingsHeld(signal: AbortSignal): Promise<boolean> {
