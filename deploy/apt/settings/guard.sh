@@ -73,6 +73,7 @@ before_unpack() {
   install -d -m 700 -- "$root$GUARD"
   lock_and_read
   discard_set aborted
+  note_debian_12
   adopt_unguarded_files
   printf '%s\n' "$RECORD" "$SHIPPED" "$(index_of originals)" >"$work/bookkeeping"
   save_files aborted "$work/bookkeeping"
@@ -104,8 +105,8 @@ after_unpack() {
       tidy
       ;;
     unpacking)
+      save_new_files
       configure_settings
-      discard_set new
       fire Configured
       ;;
     # A boot has come between dpkg's two steps. The guard has configured the version itself, and may have undone it since.

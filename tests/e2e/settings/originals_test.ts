@@ -86,6 +86,15 @@ test("an apt source that returns follows the move to Debian 13", async (space) =
   assertEquals(space.read(SOURCES), DEBIAN_12.replace("bookworm", "trixie"));
 });
 
+test("an apt source that returns follows a move to Debian 13 that was made without the list", async (space) => {
+  ship(space, DEBIAN_12.replace("bookworm", "trixie").replace("mirror", "other"), "etc/apt/sources.list");
+  await space.install();
+  space.write({ "device/etc/os-release": "VERSION_CODENAME=trixie\n" });
+  space.remove("settings/files");
+  await space.install();
+  assertEquals(space.read(SOURCES), DEBIAN_12.replace("bookworm", "trixie"));
+});
+
 test("a version that dpkg refuses to unpack leaves the verdict on the version before", async (space) => {
   await installPlain(space, "firewall", { "etc/firewall.conf": "shipped" });
   await space.installInTask();

@@ -1,6 +1,7 @@
 /** The guard's trial of settings from a task, boot by boot. `tests/lab/scenarios/settings_trial.ts` runs it on systemd. */
 import { assert, assertEquals, assertMatch } from "@std/assert";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
+import { runProgram } from "../../../testing/run_program.ts";
 import { GUARD_VERDICTS } from "../../../updater/system_upgrade/guard_record.ts";
 import {
   type Boot,
@@ -165,6 +166,21 @@ for (const sign of ["os-release", "C library"]) {
   });
 }
 
+for (const [began, suite] of [["bookworm", "trixie"], ["trixie", "bookworm"]] as const) {
+  test(`an unlisted device that began with ${began} gets its sources back for ${suite}`, async (space) => {
+    const untouched = `${SOURCES}.d/vendor.list`;
+    space.write({
+      "device/etc/os-release": `VERSION_CODENAME=${began}\n`,
+      [untouched]: DEBIAN_12,
+      "settings/files/etc/apt/sources.list": "deb http://other.example/debian trixie main\n",
+    });
+    await installNetwork(space);
+    space.write({ "device/etc/os-release": "VERSION_CODENAME=trixie\n" });
+    await assertBoot(space, OFFLINE, "reboots: restored, own");
+    assertEquals([space.read(SOURCES), space.read(untouched)], [DEBIAN_12.replace("bookworm", suite), DEBIAN_12]);
+  });
+}
+
 test("settings are rejected in the second task in which the old ones pass only after two minutes", async (space) => {
   await installNetwork(space);
   await space.boot(OFFLINE);
@@ -284,6 +300,64 @@ test("a rollback works on a full disk, and gives back no withdrawn exec there ei
   space.fake("bin/cp");
   await assertBoot(space, { ...OFFLINE, isDiskFull: true }, "reboots: restored, own");
   assert(!space.has(`${CONFIG}/support.json`));
+});
+
+test("settings get their next try although the disk was full at the rollback", async (space) => {
+  await installNetwork(space);
+  space.fake("bin/cp");
+  await assertBoot(space, { ...OFFLINE, isDiskFull: true }, "reboots: restored, own");
+  await assertBoot(space, { agentReadyS: 1_200 }, "runs on: undecided, own");
+  await space.retryInTask();
+  await assertBoot(space, {}, "runs on: accepted, new");
+});
+
+test("settings that were only unpacked get their trial on a disk that stays full, and say what they need", async (space) => {
+  const full = { ...OFFLINE, isDiskFull: true };
+  space.write({ [NETWORK]: "own", "settings/files/etc/network.conf": "new" });
+  await space.dpkgInTask("--unpack", await space.publish());
+  space.fake("bin/cp");
+  await assertBoot(space, full, "reboots: applied, new");
+  await assertBoot(space, full, "reboots: restored, own");
+  await assertBoot(space, { ...full, agentReadyS: 1_200 }, "runs on: undecided, own");
+  assertMatch((await space.record())?.cause ?? "", /so build them again$/);
+});
+
+test("a full disk puts off a try that could not be undone, and ends one that is half in place", async (space) => {
+  space.write({ "settings/files/etc/old.conf": "good" });
+  await installNetwork(space, "good");
+  await space.boot();
+  space.remove("settings/files/etc/old.conf");
+  await installNetwork(space);
+  await space.boot(OFFLINE);
+  space.fake("bin/cp");
+  const full = { ...OFFLINE, isDiskFull: true };
+  await assertBoot(space, { ...full, stepS: DAY_S, powerOffS: 3 * DAY_S }, "loses power: offline, good");
+
+  // The power fails while a task puts the new files in place.
+  space.powerOn();
+  space.fake("bin/mv");
+  for (let renames = 0; space.state !== "applying"; renames++) {
+    space.write({ renames: `${renames}\n` });
+    await space.retryInTask();
+  }
+  await assertBoot(space, full, "reboots: restored, good");
+  assertEquals(space.read("device/etc/old.conf"), "good");
+});
+
+test("a read-only root fails the trial, unless the good fstab asks for it", async (space) => {
+  const mountPoint = (await runProgram("stat", ["-c", "%m", space.folder])).trim();
+  const fstab = (options: string) => `# ${mountPoint} ext4 ro\nroot ${mountPoint} ext4 ${options} 0 1\n`;
+  const remounts = () => space.takeCalls().flatMap((call) => call.match(/remount,\w+/) ?? []);
+  space.write({ "device/etc/fstab": fstab("errors=remount-ro"), "settings/files/etc/fstab": fstab("ro") });
+  await installNetwork(space);
+  await assertBoot(space, { isReadOnly: true }, "reboots: restored, own");
+  assertEquals((await space.record())?.cause, "the root file system stayed read-only");
+  await space.boot();
+
+  space.write({ "device/etc/fstab": fstab("noatime,ro") });
+  await installNetwork(space);
+  await assertBoot(space, { isReadOnly: true }, "runs on: accepted, new");
+  assertEquals(remounts(), ["remount,rw", "remount,ro"]);
 });
 
 test("root's install by hand ends a trial, and a removal after a rollback keeps the device's files", async (space) => {

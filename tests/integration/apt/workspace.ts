@@ -26,7 +26,7 @@ export const DEBIAN_12 = "deb http://mirror.example/debian bookworm main\n";
 export const NEVER = 1e9;
 
 const FAKE = `${REPOSITORY_ROOT}/tests/integration/apt/fakes/system.sh`;
-const FAKED = ["systemctl", "systemd-notify", "apt-get", "sleep", "date", "chroot", "mount"];
+const FAKED = ["systemctl", "systemd-notify", "apt-get", "sleep", "date", "chroot", "mount", "touch"];
 
 /** What happens in one boot. Times are uptimes, in seconds. */
 export interface Boot {
@@ -44,6 +44,8 @@ export interface Boot {
   readonly offS?: number;
   /** Whether there is no space for a copy of any file but the record, for which the guard has its reserve. */
   readonly isDiskFull?: boolean;
+  /** Whether the root file system is read-only when the guard starts. */
+  readonly isReadOnly?: boolean;
 }
 
 const HEALTHY: Required<Boot> = {
@@ -56,6 +58,7 @@ const HEALTHY: Required<Boot> = {
   stepS: 300,
   offS: 0,
   isDiskFull: false,
+  isReadOnly: false,
 };
 
 /** How the guard's work in a boot has ended. */

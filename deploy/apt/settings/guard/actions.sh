@@ -17,7 +17,7 @@ OFFLINE_POLL_SECONDS=30
 # Runs at each boot until the version has a verdict and the device is online.
 watch() {
   is_read_only=no
-  [ -w "$root$GUARD" ] || { is_read_only=yes && remount_writable; }
+  touch -- "$root$GUARD" 2>/dev/null || { is_read_only=yes && remount rw; }
   lock_and_read
   # systemd also starts the service after a crash, and in the very boot in which dpkg has enabled it.
   is_booting=no
@@ -34,6 +34,16 @@ watch() {
     [ "${action:--}" = - ] || "$action"
   done
   let_boot_continue
+  [ "$is_read_only" = no ] || ! is_read_only_by_design || never_fail remount ro
+}
+
+# Whether the good fstab mounts the guard's file system read-only. Root then remounts it for each task.
+is_read_only_by_design() {
+  fstab=$root/etc/fstab
+  ! paths_of good | grep -Fqx /etc/fstab || fstab=$root$GUARD/good/files/etc/fstab
+  lines_in "$fstab" | awk -v mount_point="$(guard_mount_point)" '
+    $1 !~ /^#/ && $2 == mount_point && $4 ~ /(^|,)ro(,|$)/ { is_found = 1 }
+    END { exit !is_found }'
 }
 
 # A file of the settings may lie on any file system, and so may dpkg's database and a hold. A device without a hardware
@@ -75,7 +85,10 @@ check_new() {
 run_agent_check() {
   let_boot_continue
   # The next boot would find no guard to remount the file system.
-  [ "$is_read_only" = no ] || { cause='the root file system stayed read-only' && return 1; }
+  if [ "$is_read_only" = yes ] && ! is_read_only_by_design; then
+    cause='the root file system stayed read-only'
+    return 1
+  fi
   if ! retry_until "$((started + TRIAL_SECONDS))" "$POLL_SECONDS" has_boot_ended; then
     status=$(agent_status)
     cause="the agent did not become ready${status:+: $status}"
@@ -107,9 +120,9 @@ try_repository() {
 save_new() {
   unlocked await_idle
   await_early_boot
-  # Without the new files, the version cannot be tried again. The device must get its good files all the same.
-  attempt save_new_files
-  [ "$attempt_code" = 0 ] || discard_set new
+  # The disk was full when dpkg installed the files.
+  has_set new || save_new_files
+  has_set new || cause="$cause; the full disk kept no copy, so build them again"
   fire Saved
 }
 
@@ -122,9 +135,14 @@ restore_good() {
 
 apply_new() {
   await_early_boot
-  switch_to_new
+  attempt switch_to_new
   boots=0
-  fire Switched
+  if [ "$attempt_code" = 0 ]; then
+    fire Switched
+  else
+    cause='they could not be put in place, as on a full disk' is_suspect=no
+    fire Failed
+  fi
 }
 
 # Asks systemd directly, because logind does not run in emergency mode, and an inhibitor must not strand the device.
@@ -168,13 +186,10 @@ await_nats() {
     undone_at=$(date +%s)
     write_record
   fi
-  if [ "$is_booting" = yes ] && is_try_due "$LATER_TRY_SECONDS"; then
-    begin_own_try
-  elif unlocked await_nats_or_first_try; then
-    fire NatsReached
-  else
-    begin_own_try
-  fi
+  if [ "$is_booting" = yes ] && is_try_due "$LATER_TRY_SECONDS"; then begin_own_try; fi
+  while [ "$state" = offline ]; do
+    if unlocked await_nats_or_first_try; then fire NatsReached; else begin_own_try; fi
+  done
 }
 
 # Fails when the first try is due. That is the only try for which the guard reboots a running device.
@@ -191,9 +206,15 @@ is_try_due() { has_set new && [ "$(date +%s)" -ge "$((undone_at + $1))" ] && ! i
 
 begin_own_try() {
   unlocked await_idle
-  prepare_retry
   tries=$((tries + 1))
-  fire TryIsDue
+  attempt prepare_retry
+  if [ "$attempt_code" = 0 ]; then
+    fire TryIsDue
+  else
+    # Without a copy of the good files, the try could not be undone.
+    undone_at=$(date +%s)
+    fire TryIsUnsafe
+  fi
 }
 
 # The good files are saved afresh, because root may have edited them since the rollback.
@@ -203,9 +224,9 @@ prepare_retry() {
 }
 
 tidy() {
+  release_reserve
   discard_set good
   [ "$state" = undecided ] || discard_set new
-  forget_returned_originals
-  release_reserve
+  never_fail forget_returned_originals
   disable_service
 }

@@ -66,7 +66,7 @@ save_originals() {
 return_originals() {
   paths_of originals | without "$root$SHIPPED" >"$work/left"
   [ -s "$work/left" ] || return 0
-  [ ! -e "$root$MOVE_MARK" ] || move_sources_to_debian_13 originals
+  if [ -e "$root$MOVE_MARK" ] || has_left_debian_12; then move_sources_to_debian_13 originals; fi
   restore_files originals "$work/left"
   paths_of originals | also_in "$root$SHIPPED" >"$work/index"
   write_index originals "$work/index"
@@ -89,6 +89,8 @@ move_sources_to_debian_13() {
   paths_of "$1" | grep -Ex '/etc/apt/sources\.list(\.d/[^/]*\.(list|sources))?' | while IFS= read -r path; do
     copy=$root$GUARD/$1/files$path
     [ -f "$copy" ] || continue
+    # Root has left this source as it is, so it does not return.
+    ! cmp -s -- "$copy" "$root$path" || continue
     source_for_debian_13 "$path" "$copy" >"$work/edited"
     edit_copy "$copy"
   done

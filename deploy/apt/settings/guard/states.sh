@@ -35,11 +35,13 @@ reconnected  good   pending    check_apt       PassedQuickly     rejected
                                                Booted            undecided
 offline      good   undecided  await_nats      NatsReached       undecided
                                                TryIsDue          applying
+                                               TryIsUnsafe       offline
                                                TaskRetries       applying
                                                Booted            offline
 undecided    good   undecided  tidy            TaskRetries       applying
 rejected     good   rejected   tidy
 applying     mixed  pending    apply_new       Switched          applied
+                                               Failed            restoring
                                                Configured        armed
 applied      new    pending    reboot_device   Booted            trial
 '

@@ -8,6 +8,8 @@ CONFIGURED_FILES="$SUPPORT_FILE $PORTS_FILE $DEVICES_LIST $DEVICES_SCRIPT $DEVIC
 $UNITS/multi-user.target.wants/$DEVICES_UNIT $MOVE_MARK $MAIL_SERVER_PIN"
 # Space that is set aside for the record and the folders of a rollback, in bytes.
 RESERVE_BYTES=1048576
+# Exists if the guard has run under Debian 12, so that its copies may name that release.
+DEBIAN_12_MARK=$GUARD/debian-12
 
 release_reserve() { rm -f -- "$root$GUARD/reserve"; }
 
@@ -50,10 +52,11 @@ note_problem() {
   [ -e "$root$PROBLEM" ] || { printf '%s\n' "$1" >"$work/problem" && put_copy "$work/problem" "$root$PROBLEM"; } || :
 }
 
+# Keeps the files that dpkg has unpacked, for another try after a rollback. A trial goes on without them on a full disk.
 save_new_files() {
-  release_reserve
   discard_set new
-  save_files new "$root$SHIPPED"
+  attempt save_files new "$root$SHIPPED"
+  [ "$attempt_code" = 0 ] || discard_set new
 }
 
 # Does what dpkg does when it installs the package, from the saved files.
@@ -103,10 +106,22 @@ keep_emptied_keys() {
 }
 
 keep_debian_13() {
-  [ -e "$root$MOVE_MARK" ] && has_debian_13_packages || return 0
+  has_left_debian_12 || return 0
   move_sources_to_debian_13 good
   save_file good "$MOVE_MARK"
   save_file good "$MAIL_SERVER_PIN"
+}
+
+note_debian_12() {
+  [ ! -e "$root$DEBIAN_12_MARK" ] && runs_release bookworm && ! has_debian_13_packages || return 0
+  : >"$work/mark"
+  put_copy "$work/mark" "$root$DEBIAN_12_MARK"
+}
+
+# Whether the device has moved to Debian 13, in any way. One that began there may use a vendor's "bookworm" on purpose.
+has_left_debian_12() {
+  [ -e "$root$MOVE_MARK" ] || [ -e "$root$DEBIAN_12_MARK" ] || return 1
+  has_debian_13_packages
 }
 
 # An upgrade that has failed half way may have left os-release as it was, but the C library is among the first to change.

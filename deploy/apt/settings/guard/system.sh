@@ -64,11 +64,10 @@ let_boot_continue() {
   is_boot_released=yes
 }
 
-# The two paths keep mount from looking the file system up in fstab, which may be the cause.
-remount_writable() {
-  mount_point=$(stat -c %m -- "$root$GUARD")
-  mount -o remount,rw none "$mount_point"
-}
+guard_mount_point() { stat -c %m -- "$root$GUARD"; }
+
+# remount rw|ro. The two paths keep mount from looking the file system up in fstab, which may be the cause.
+remount() { mount -o "remount,$1" none "$(guard_mount_point)"; }
 
 # retry_until UPTIME PAUSE COMMAND...: repeats the command until it succeeds. Fails once that uptime has passed.
 retry_until() {
@@ -139,7 +138,7 @@ has_reached_nats() {
 reaches_repository() {
   echo "E: $APT_SOURCE names no repository" >"$work/apt-output"
   grep -qsi '^URIs:' "$root$APT_SOURCE" || return 1
-  rm -rf -- "$work/lists"
+  # The tries of one check share this folder, so apt resumes a download that has broken off.
   mkdir -p -- "$work/lists/partial"
   cat >"$work/apt.conf" <<EOF
 Dir::Etc::SourceList "$root$APT_SOURCE";

@@ -43,5 +43,6 @@ case ${0##*/} in
     [ "$isDiskFull" = false ] || case $* in *' -- '*/record' '*) ;; *) exit 1 ;; esac
     exec /bin/cp "$@"
     ;;
+  touch) [ "$isReadOnly" = false ] && exec /bin/touch "$@" ;;
   *) note "${0##*/}" "$@" ;;
 esac
