@@ -13,7 +13,7 @@ import { askPodman, importAppImage, podmanSocket } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { NEXT_DEBIAN } from "./next_debian.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
-import { SETTINGS_TRIAL } from "./settings_trial.ts";
+import { SETTINGS_OLDER_UPDATER, SETTINGS_TRIAL } from "./settings_trial.ts";
 
 const WAIT_MS = 120_000;
 const USER_SYSTEMCTL = "systemctl --user -M fleet-agent@";
@@ -54,4 +54,4 @@ const brokenPodman: Scenario = {
 };
 
 /** Upgrades of Podman. */
-export const PODMAN_UPGRADES: readonly Scenario[] = [brokenPodman, NEXT_DEBIAN, SETTINGS_TRIAL];
+export const PODMAN_UPGRADES: readonly Scenario[] = [brokenPodman, NEXT_DEBIAN, SETTINGS_TRIAL, SETTINGS_OLDER_UPDATER];

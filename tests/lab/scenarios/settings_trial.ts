@@ -62,6 +62,28 @@ function keepOn(device: Device): AsyncDisposable {
   return { [Symbol.asyncDispose]: () => (isClosed = true, running) };
 }
 
+/** Publishes the example with these additions, as the guide says. */
+async function publishSettings(lab: LabFleet, packages: PackageLab, files: Files, depends?: string): Promise<void> {
+  const { directory, artifactCaFile } = lab.fleet;
+  await packages.type(`rm -rf settings; ${commandsUnder("Describe the settings", "docs/guides/settings.md")}`);
+  await packages.type(`sed -i '${depends ? `s/^Depends:.*/Depends: ${depends}/` : "/^Depends:/d"}' settings/control`);
+  const all = { ...files, [CERTIFICATE]: await Deno.readTextFile(artifactCaFile) };
+  for (const [path, text] of Object.entries(all)) {
+    await Deno.mkdir(dirname(`${directory}/settings/files/${path}`), { recursive: true });
+    await Deno.writeTextFile(`${directory}/settings/files/${path}`, text);
+  }
+  await packages.type("release/deploy/apt/build-settings.sh settings /srv/harmony-fleet/apt");
+  await packages.sign();
+}
+
+async function untilGuardIs(device: Device, ...states: readonly string[]): Promise<void> {
+  const isThere = async () => {
+    const record = await Deno.readTextFile(device.hostPath(`${GUARD}/record`)).catch(() => "");
+    return states.some((state) => record.startsWith(`state=${state}\n`));
+  };
+  await waitUntil(`the guard to be ${states.join(" or ")}`, isThere, TASK_TIMEOUT_MS, 500);
+}
+
 /** The two devices, and what a team does with their settings. */
 class Shop {
   /** The name of the settings that both devices should have. Empty before the first good ones. */
@@ -75,18 +97,8 @@ class Shop {
     readonly client: StackClient,
   ) {}
 
-  /** Publishes the example with these additions, as the guide says. */
-  async publish(name: string, files: Files = {}): Promise<void> {
-    const { directory, artifactCaFile } = this.lab.fleet;
-    await this.packages.type(`rm -rf settings; ${commandsUnder("Describe the settings", "docs/guides/settings.md")}`);
-    await this.packages.type("sed -i /^Depends:/d settings/control");
-    const all = { ...files, "etc/settings-name": name, [CERTIFICATE]: await Deno.readTextFile(artifactCaFile) };
-    for (const [path, text] of Object.entries(all)) {
-      await Deno.mkdir(dirname(`${directory}/settings/files/${path}`), { recursive: true });
-      await Deno.writeTextFile(`${directory}/settings/files/${path}`, text);
-    }
-    await this.packages.type("release/deploy/apt/build-settings.sh settings /srv/harmony-fleet/apt");
-    await this.packages.sign();
+  publish(name: string, files: Files = {}, depends?: string): Promise<void> {
+    return publishSettings(this.lab, this.packages, { ...files, "etc/settings-name": name }, depends);
   }
 
   async startTask(): Promise<void> {
@@ -113,7 +125,7 @@ class Shop {
     const end = await this.taskEnd();
     assertMatch(end, /^CanaryFailed /);
     assertMatch(end, error);
-    await this.untilGuardIs("rejected", "undecided");
+    if (!end.includes("SettingsNotInstalled")) await untilGuardIs(this.lab.device, "rejected", "undecided");
     await this.#assertRunning();
   }
 
@@ -123,14 +135,6 @@ class Shop {
     assertMatch(await this.taskEnd(), /^AllSucceeded/);
     this.#good = name;
     await this.#assertRunning();
-  }
-
-  async untilGuardIs(...states: readonly string[]): Promise<void> {
-    const isThere = async () => {
-      const record = await Deno.readTextFile(this.lab.device.hostPath(`${GUARD}/record`)).catch(() => "");
-      return states.some((state) => record.startsWith(`state=${state}\n`));
-    };
-    await waitUntil(`the guard to be ${states.join(" or ")}`, isThere, TASK_TIMEOUT_MS, 500);
   }
 
   /** Checks that the canary serves its client, and that both devices have exactly the good settings. */
@@ -174,16 +178,21 @@ async function outage(shop: Shop): Promise<void> {
   await device.sh(`mkdir -p /${dirname(SHORT_TRIAL)}`);
   await device.write(`/${SHORT_TRIAL}`, shortTrial(15));
   await shop.startTask();
-  await shop.untilGuardIs("armed", "trial");
+  await untilGuardIs(device, "armed", "trial");
   await server.pause();
   try {
-    await shop.untilGuardIs("offline");
+    await untilGuardIs(device, "offline");
     await device.sh(`rm /${SHORT_TRIAL}; sync -f /etc`);
   } finally {
     server.resume();
   }
   await shop.assertStopped(/SettingsUndecided/);
   await shop.assertReachesBoth("good");
+}
+
+async function mistypedDependency(shop: Shop): Promise<void> {
+  await shop.publish("bad", {}, "mistyped");
+  await shop.assertStops(/SettingsNotInstalled: .*Depends: mistyped/);
 }
 
 /** Stands in for `sync`. Once the guard's record is on disk, it holds the guard until the lab lets it go on. */
@@ -228,7 +237,14 @@ async function powerCuts(shop: Shop): Promise<void> {
   await device.sh("mv /usr/bin/sync.real /usr/bin/sync");
 }
 
-const PARTS = { address: wrongAddress, firewall, fstab, outage, "power-cuts": powerCuts };
+const PARTS = {
+  address: wrongAddress,
+  firewall,
+  fstab,
+  outage,
+  dependency: mistypedDependency,
+  "power-cuts": powerCuts,
+};
 
 /** Installs a second device, without Podman, and subscribes it as the canary is. */
 async function addSecondDevice(lab: LabFleet, { fleetctl }: PackageLab, second: Device): Promise<void> {
@@ -279,6 +295,28 @@ export const SETTINGS_TRIAL: Scenario = {
           throw new Error(`The part ${name} failed. The guard's log:\n${log.stdout}`, { cause });
         });
         note(`${name}_s`, Math.round((performance.now() - startMs) / 1_000));
+      }
+    }),
+};
+
+export const SETTINGS_OLDER_UPDATER: Scenario = {
+  name: "settings-older-updater",
+  title: "a device with the programs of 0.3.0 undoes a bad fstab, and then takes corrected settings",
+  options: { commit: "e847f62" },
+  tools: [...REPOSITORY_TOOLS, "apt-ftparchive"],
+  run: (lab) =>
+    withSubscription(lab, {}, async (packages) => {
+      await packages.sh(packages.folder, "rm harmony-fleet-updater*.deb");
+      await using _on = keepOn(lab.device);
+      const steps = [[BAD_FSTAB, "rejected", ""], [{ "etc/fstab": "# corrected\n" }, "accepted", "corrected"]] as const;
+      for (const [files, verdict, found] of steps) {
+        await publishSettings(lab, packages, files);
+        await packages.startRun();
+        await untilGuardIs(lab.device, verdict);
+        // An older updater knows nothing of the verdict.
+        assertEquals(await packages.runPhase(), "Complete");
+        await lab.agentReady("1.0.0");
+        assertEquals(await lab.device.sh("grep -Eso 'mistyped|corrected' /etc/fstab || :"), found);
       }
     }),
 };
