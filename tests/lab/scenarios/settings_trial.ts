@@ -25,6 +25,7 @@ import type { Scenario } from "../scenario.ts";
 const SECOND_ID = "lab-2";
 const SECOND_GROUP = "rest";
 const GUARD = "/etc/harmony-fleet-settings";
+const GUARD_LINK = "/etc/systemd/system/sysinit.target.wants/fleet-settings-trial.service";
 const SHORT_TRIAL = "etc/systemd/system/fleet-settings-trial.service.d/short.conf";
 const FLEET_SOURCE = "/etc/apt/sources.list.d/harmony-fleet.sources";
 const FLEET_KEY = "/etc/apt/keyrings/harmony-fleet.asc";
@@ -125,7 +126,6 @@ class Shop {
     const end = await this.taskEnd();
     assertMatch(end, /^CanaryFailed /);
     assertMatch(end, error);
-    if (!end.includes("SettingsNotInstalled")) await untilGuardIs(this.lab.device, "rejected", "undecided");
     await this.#assertRunning();
   }
 
@@ -139,6 +139,9 @@ class Shop {
 
   /** Checks that the canary serves its client, and that both devices have exactly the good settings. */
   async #assertRunning(): Promise<void> {
+    // Until the guard has disabled itself, it may still reboot the device, or enter a state in which the power is cut.
+    const isGuardDone = () => this.lab.device.sh(`test ! -L ${GUARD_LINK}`).then(() => true, () => false);
+    await waitUntil("the guard to finish", isGuardDone, TASK_TIMEOUT_MS, 1_000);
     await this.lab.agentReady(await this.lab.selected(), 120_000);
     await this.client.served("1");
     const look = `cat /etc/settings-name 2>/dev/null || :; grep -s mistyped /etc/fstab || :
