@@ -6,6 +6,7 @@
  */
 import { accepts } from "../../contracts/core/codec.ts";
 import { labels } from "../../contracts/core/formats.ts";
+import type { Volume } from "../../contracts/containers/podman_workload.ts";
 import { WORKLOAD_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { procBindWarning } from "../../fleet/deployments/proc_bind.ts";
@@ -15,11 +16,11 @@ import { isDefault } from "./defaults.ts";
 import { environmentOf, type SecretOptions } from "./environment.ts";
 import type { Field } from "./field.ts";
 import { type Finding, isWaived } from "./findings.ts";
-import { EXTENSION_KEY, withContainerFields } from "./manifest_fields.ts";
+import { EXTENSION_KEY, wantsCheckouts, withContainerFields } from "./manifest_fields.ts";
 import { convertMounts, mountsOf } from "./mounts.ts";
 import { checkNetworks, containerNameOf, linksOf, networkOf } from "./network.ts";
 import { notePing } from "./ping.ts";
-import { healthCheckOf, lifecycleOf, programOf, resourcesOf, rightsOf } from "./process.ts";
+import { healthCheckOf, initOf, lifecycleOf, programOf, resourcesOf, rightsOf } from "./process.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
 import { withRunnableScripts } from "./read_only_root.ts";
 import { reportAtRolloutKey, rolloutSettingsOf } from "./rollout_settings.ts";
@@ -48,11 +49,18 @@ const PLAIN_DEPENDENCY = { condition: "service_started", required: true };
 export async function convertCompose(options: ConvertOptions): Promise<{ manifest: unknown; findings: Finding[] }> {
   const findings: Finding[] = [];
   const { root, services: selected } = await readProject(options, findings);
-  const services = selected.filter((service) => isKept(service, options.waive ?? []));
+  const { waive = [] } = options;
+  const services = selected.filter((service) => isKept(service, waive));
   const settings = rolloutSettingsOf(root, options.group);
   const secretOptions = { ...options, group: settings.allowedGroups };
   const mounts = services.map(mountsOf);
-  const context = { deployment: options.name, root, mounts: mounts.flat(), folders: new Map<string, string>() };
+  const context = {
+    deployment: options.name,
+    root,
+    mounts: mounts.flat(),
+    folders: new Map(),
+    checkouts: wantsCheckouts(root) ? new Map() : undefined,
+  };
   const containers = [];
   for (const [index, service] of services.entries()) {
     const container = {
@@ -61,6 +69,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
       ...await environmentOf(service, root, secretOptions),
       ...networkOf(service, services),
       dependsOn: dependenciesOf(service, services, root),
+      init: initOf(service, waive),
       ...lifecycleOf(service),
       ...resourcesOf(service),
       ...rightsOf(service),
@@ -174,19 +183,30 @@ function pruneEmpty<T extends object>(value: T): Partial<T> {
   return Object.fromEntries(members);
 }
 
+/** A container or a checkout. */
+interface FileHolder {
+  files?: ContainerFile[];
+  packedFiles?: string;
+}
+
 /**
- * Compresses containers' files into `packedFiles` until the workload fits its size limit. The container with the most
- * file data goes first. The other containers keep their `files`, which a person can read in the manifest.
+ * Compresses files into `packedFiles` until the workload fits its size limit. The container or checkout with the most
+ * file data goes first. The others keep their `files`, which a person can read in the manifest.
  */
-function packFilesToFit(containers: { files?: ContainerFile[]; packedFiles?: string }[]): object[] {
+function packFilesToFit(containers: (FileHolder & { volumes?: Volume[] })[]): object[] {
   const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)).length;
-  for (const container of containers.toSorted((a, b) => bytes(b.files) - bytes(a.files))) {
-    if (container.files === undefined || bytes({ containers }) <= WORKLOAD_MAX_BYTES) break;
-    const plain = container.files.filter(({ gzip }) => gzip === undefined);
+  // The mounts of one folder share one checkout object, so they stay equal when it is packed.
+  const checkouts = new Set(
+    containers.flatMap(({ volumes = [] }) => volumes.flatMap(({ checkout }) => checkout ?? [])),
+  );
+  const holders: FileHolder[] = [...containers, ...checkouts];
+  for (const holder of holders.toSorted((a, b) => bytes(b.files) - bytes(a.files))) {
+    if (holder.files === undefined || bytes({ containers }) <= WORKLOAD_MAX_BYTES) break;
+    const plain = holder.files.filter(({ gzip }) => gzip === undefined);
     if (plain.length === 0) continue;
-    container.packedFiles = packFiles(plain);
-    container.files = container.files.filter(({ gzip }) => gzip !== undefined);
-    if (container.files.length === 0) delete container.files;
+    holder.packedFiles = packFiles(plain);
+    holder.files = holder.files.filter(({ gzip }) => gzip !== undefined);
+    if (holder.files.length === 0) delete holder.files;
   }
   return containers;
 }

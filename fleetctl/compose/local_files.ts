@@ -42,7 +42,7 @@ export function accessOf(item: Field): Pick<ContainerFile, "mode" | "uid" | "gid
 /**
  * Reads the files at or below `path`. A file that cannot go into the manifest is reported on `field`.
  *
- * @param hidden Paths in the container that other mounts cover. The files there are skipped
+ * @param hidden Paths that other mounts cover, relative to `path`. The files there are skipped
  */
 export async function readLocalFiles(
   path: string,
@@ -67,7 +67,7 @@ async function readFiles(
   hidden: readonly string[],
 ): Promise<ContainerFile[]> {
   const files: ContainerFile[] = [];
-  const skipped = new Set(hidden.map((inner) => join(path, posix.relative(target, inner))));
+  const skipped = new Set(hidden.map((inner) => join(path, inner)));
   for await (const found of walk(path, await Deno.stat(path), skipped)) {
     const shown = relative(field.file.folder, found.path);
     field.file.budget.spendOnText(found.path);

@@ -24,11 +24,16 @@ const { name: _name, ...CONTAINER_FIELDS } = podmanV0?.properties?.containers?.i
 
 /** Maps three fields of a deployment to their shorter names under `x-harmony-fleet`. */
 export const SHORT_KEYS = { allowedGroups: "groups", targetSelector: "selector", soakSeconds: "soak" };
-const TOP_LEVEL_KEYS = [...Object.values(SHORT_KEYS), ...Object.keys(DEPLOYMENT_FIELDS)];
+const TOP_LEVEL_KEYS = [...Object.values(SHORT_KEYS), ...Object.keys(DEPLOYMENT_FIELDS), "checkout"];
 
 /** Returns the file's top-level `x-harmony-fleet`, and reports the keys in it that do not belong there. */
 export function deploymentExtension(root: Field): Field {
   return readExtension(root, TOP_LEVEL_KEYS, Object.keys(CONTAINER_FIELDS), "inside a service");
+}
+
+/** Whether the file asks that its mounted project folders become checkouts. */
+export function wantsCheckouts(root: Field): boolean {
+  return root.get(EXTENSION_KEY).get("checkout").read(parseBoolean) ?? false;
 }
 
 /** Returns the converted container with the fields that its service sets under `x-harmony-fleet`. */

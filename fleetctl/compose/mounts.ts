@@ -4,13 +4,16 @@
  * An absolute path becomes a bind mount on the device. A relative path points into the Compose project, which does not
  * exist on the device, so its files are embedded in the manifest.
  *
- * A writable project folder also gets a named volume, so that data written there survives a new container. It gets both
- * because authors rarely write `:ro`, which makes it impossible to tell a configuration folder from a data folder.
+ * If the file asks for checkouts, a project folder becomes a named volume into which the agent writes those files.
+ * Otherwise each file is mounted by itself, and a writable folder also gets a named volume, so that data written there
+ * survives a new container. It gets both because authors rarely write `:ro`, which makes it impossible to tell a
+ * configuration folder from a data folder.
  *
  * @module
  */
 import { posix, relative, resolve } from "node:path";
 import { defined } from "../../contracts/core/defined.ts";
+import type { Checkout } from "../../contracts/containers/checkout.ts";
 import type { Volume, WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { exposedPath, exposureText } from "../../contracts/containers/workload_rules.ts";
 import { bytesOf, type ContainerFile } from "../../lib/packed_files.ts";
@@ -19,7 +22,14 @@ import { containsPassword } from "./environment.ts";
 import type { Field } from "./field.ts";
 import { accessOf, readLocalFiles, statIfPresent } from "./local_files.ts";
 import { isBelow, reportOverlap } from "./nested_mounts.ts";
-import { assignFileOwners, folderOwner, noteDevicePath, type Owner } from "./owners.ts";
+import {
+  assignFileOwners,
+  folderOwner,
+  noteDevicePath,
+  type Owner,
+  reportLockedOutUser,
+  sharedOwner,
+} from "./owners.ts";
 import { parseBoolean, parseFileMode, parseMebibytes, parseNumericMode } from "./units.ts";
 
 /** An item of a service's `volumes`. */
@@ -36,6 +46,15 @@ interface Mount {
   readonly hasReadOnlyRoot: boolean;
 }
 
+/** A mount of a path in the project or under `~`. */
+interface LocalPath extends Mount {
+  /** The path as messages show it, such as `./data`. */
+  readonly shown: string;
+  readonly isPresent: boolean;
+  /** Whether any service mounts the path without `:ro`. */
+  readonly isWritten: boolean;
+}
+
 interface MountContext {
   readonly deployment: string;
   readonly root: Field;
@@ -43,6 +62,8 @@ interface MountContext {
   readonly mounts: readonly Mount[];
   /** Maps a volume's name to the project folder that it replaces. Used to detect two folders that get the same name. */
   readonly folders: Map<string, string>;
+  /** The checkout of each project folder that has been read, by its path. Undefined if the file asks for none. */
+  readonly checkouts: Map<string, Checkout> | undefined;
 }
 
 type ConvertedMounts = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "devices">;
@@ -139,7 +160,7 @@ function lastByTarget<T extends { target?: string; source?: string }>(items: rea
 
 async function convertMount(mount: Mount, service: Field, context: MountContext): Promise<ConvertedMounts> {
   const { field, kind, source, target } = mount;
-  if (kind === "local") return await convertLocalMount(mount, service, context);
+  if (kind === "local") return await convertLocalMount(mount, context);
   if (kind === "device path") return convertDevicePathMount(mount);
   if (kind === "tmpfs") {
     if (mount.readOnly) field.note("tmpfsOption", `read_only, so the container can write to ${target}`);
@@ -172,9 +193,9 @@ function convertToVolume(
   { readOnly, target }: Mount,
   type: Volume["type"],
   source: string,
-  owner: Owner = {},
+  settings: Owner & Pick<Volume, "checkout"> = {},
 ): ConvertedMounts {
-  return { volumes: [defined({ type, source, target, readOnly: readOnly || undefined, ...owner })] };
+  return { volumes: [defined({ type, source, target, readOnly: readOnly || undefined, ...settings })] };
 }
 
 /**
@@ -200,47 +221,83 @@ function convertDevicePathMount(mount: Mount): ConvertedMounts {
   return convertToVolume(mount, "bind", source);
 }
 
-async function convertLocalMount(
-  mount: Mount,
-  service: Field,
-  { deployment, folders, mounts, root }: MountContext,
-): Promise<ConvertedMounts> {
+async function convertLocalMount(mount: Mount, context: MountContext): Promise<ConvertedMounts> {
   const { field, source, target } = mount;
   // Never read files under `~`. In a Compose file it means a home folder on the target machine, but here it would copy
   // the local user's private files into the manifest.
   const isHome = source.startsWith("~");
-  const shown = isHome ? source : `./${relative(root.file.folder, source)}`.replace("./../", "../");
+  const shown = isHome ? source : `./${relative(context.root.file.folder, source)}`.replace("./../", "../");
   const info = isHome ? undefined : await statIfPresent(source);
-  const hidden = targetsOf(service, mounts).filter((other) => isBelow(other, target));
-  const found = info === undefined ? [] : checkFiles(field, await readLocalFiles(source, target, field, hidden));
-  const files = assignFileOwners(found, mount, shown);
-  const locals = mounts.filter(({ kind }) => kind === "local");
-  if (files.length > 0 && shown.startsWith("../")) field.note("outsideProject", shown);
-  if (info?.isDirectory === false) {
-    if (!mount.readOnly) field.note("lostChanges", shown);
-    reportOverlap(mount, locals, "file");
-    return { files };
-  }
-  const isWritten = mounts.some((other) => other.source === source && !other.readOnly);
+  const isWritten = context.mounts.some((other) => other.source === source && !other.readOnly);
   if (info === undefined && (!isWritten || /[^/]\.[a-z]{2,}$/.test(target))) {
     return field.loss(`${shown} is not in the project; put it there, or name an absolute path on the device`) ?? {};
   }
-  reportOverlap(mount, locals, files.length > 0 ? "files" : "nothing");
+  const local = { ...mount, shown, isPresent: info !== undefined, isWritten };
+  if (info?.isDirectory === false) return await convertLocalFile(local, context);
+  if (context.checkouts !== undefined) return await convertToCheckout(local, context, context.checkouts);
+  return await convertToMountedFiles(local, context);
+}
+
+async function convertLocalFile(mount: LocalPath, context: MountContext): Promise<ConvertedMounts> {
+  const files = assignFileOwners(await readMount(mount, hiddenPaths(mount, context)), mount, mount.shown);
+  if (!mount.readOnly) mount.field.note("lostChanges", mount.shown);
+  reportOverlap(mount, localMounts(context), "file");
+  return { files };
+}
+
+/** Converts a folder to a volume that carries the folder's files. All mounts of the folder get the same volume. */
+async function convertToCheckout(
+  mount: LocalPath,
+  context: MountContext,
+  checkouts: Map<string, Checkout>,
+): Promise<ConvertedMounts> {
+  const { field, shown, source } = mount;
+  const checkout = checkouts.get(source) ?? await readCheckout(mount, context);
+  checkouts.set(source, checkout);
+  // The manifest repeats the files for each mount.
+  field.file.budget.spendOnText(JSON.stringify(checkout));
+  const hasFiles = checkout.files !== undefined;
+  reportOverlap(mount, localMounts(context), hasFiles ? "files" : "nothing");
+  const name = folderVolumeName(mount, context);
+  if (mount.isWritten) field.note("volume", `${shown} becomes ${name}`);
+  if (hasFiles && !mount.readOnly) field.note("checkout", shown);
+  reportLockedOutUser(mount, context.mounts, shown);
+  return convertToVolume(mount, "named", name, { ...sharedOwner(source, context.mounts), checkout });
+}
+
+async function readCheckout(mount: LocalPath, context: MountContext): Promise<Checkout> {
+  // A file is left out only if no service can see it. Another service may mount the folder with nothing on top.
+  const views = localMounts(context).filter(({ source }) => source === mount.source).map((one) =>
+    hiddenPaths(one, context)
+  );
+  const candidates = [...new Set(views.flat())];
+  mount.field.file.budget.spend({ sizeBytes: candidates.length * views.flat().length });
+  const hidden = candidates.filter((path) =>
+    views.every((view) => view.some((covered) => path === covered || isBelow(path, covered)))
+  );
+  const files = await readMount(mount, hidden);
+  if (files.length === 0) return {};
+  return { files: files.map((file) => ({ ...file, target: `/${posix.relative(mount.target, file.target)}` })) };
+}
+
+/** Converts a folder to one mount for each file, on top of a volume if any service writes to the folder. */
+async function convertToMountedFiles(mount: LocalPath, context: MountContext): Promise<ConvertedMounts> {
+  const { field, shown, target } = mount;
+  const files = assignFileOwners(await readMount(mount, hiddenPaths(mount, context)), mount, shown);
+  reportOverlap(mount, localMounts(context), files.length > 0 ? "files" : "nothing");
   if (files.length > 0) field.note("mountedFolder", `${shown} at ${target}`);
-  if (!isWritten) {
+  if (!mount.isWritten) {
     if (files.length === 0) field.note("emptyFolder", `${shown}, so ${target} stays as in the image`);
     return { files };
   }
-  const name = volumeName(deployment, "folder", shown);
-  const namesake = folders.get(name) ?? shown;
-  if (namesake !== shown) field.loss(`${shown} and ${namesake} would share the volume ${name}; rename one`);
-  folders.set(name, namesake);
+  const name = folderVolumeName(mount, context);
   if (files.length === 0) field.note("volume", `${shown} becomes ${name}, which starts with what the image has there`);
   else {
     field.note(mount.readOnly ? "writableReader" : "lostChanges", shown);
     field.note("volume", `new files in ${shown} go to ${name}`);
   }
-  const owner = folderOwner(mount, mounts, shown);
+  reportLockedOutUser(mount, context.mounts, shown);
+  const owner = folderOwner(mount, context.mounts);
   // If files are mounted inside the volume, make it writable: runc cannot create their mount points otherwise.
   return {
     files,
@@ -248,14 +305,41 @@ async function convertLocalMount(
   };
 }
 
+/** Names the volume of a folder, and reports another folder that has got the same name. */
+function folderVolumeName({ field, shown }: LocalPath, { checkouts, deployment, folders }: MountContext): string {
+  const name = volumeName(deployment, "folder", shown);
+  const namesake = folders.get(name) ?? shown;
+  folders.set(name, namesake);
+  if (namesake === shown) return name;
+  const problem = `${shown} and ${namesake} would share the volume ${name}; rename one`;
+  // No waiver can help with checkouts, because a volume holds only one.
+  if (checkouts === undefined) field.loss(problem);
+  else field.error(problem);
+  return name;
+}
+
+function localMounts({ mounts }: MountContext): Mount[] {
+  return mounts.filter(({ kind }) => kind === "local");
+}
+
 /**
- * Lists the container paths of a service's volumes and tmpfs mounts. They are needed to find hidden files: a mount at
- * `/app/data` hides the `data` folder of a mount at `/app`.
+ * Lists the paths inside a mount that the service's other mounts cover, relative to the mount. For example, a mount at
+ * `/app/data` hides `data` in a mount at `/app`.
  */
-function targetsOf(service: Field, mounts: readonly Mount[]): string[] {
-  const own = mounts.filter(({ field }) => field.path[1] === service.key);
+function hiddenPaths({ field, target }: Mount, { mounts, root }: MountContext): string[] {
+  const service = root.get("services").get(String(field.path[1]));
+  const own = mounts.filter((other) => other.field.path[1] === service.key).map((other) => other.target);
   const tmpfs = service.get("tmpfs").texts().map((text) => posix.resolve("/", text.replace(/:.*/s, "")));
-  return [...own.map(({ target }) => target), ...tmpfs];
+  return [...own, ...tmpfs].filter((other) => isBelow(other, target)).map((other) => posix.relative(target, other));
+}
+
+/** Reads the files of a mount, except those at the `hidden` paths. */
+async function readMount(mount: LocalPath, hidden: readonly string[]): Promise<ContainerFile[]> {
+  const { field, isPresent, shown, source, target } = mount;
+  if (!isPresent) return [];
+  const files = checkFiles(field, await readLocalFiles(source, target, field, hidden));
+  if (files.length > 0 && shown.startsWith("../")) field.note("outsideProject", shown);
+  return files;
 }
 
 function checkFiles(field: Field, files: ContainerFile[]): ContainerFile[] {

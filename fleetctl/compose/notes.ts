@@ -6,12 +6,17 @@
  */
 
 const GUIDE = "docs/guides/compose.md";
+const CHECKOUTS_GUIDE = `${GUIDE}#project-folders`;
 const USERS_GUIDE = `${GUIDE}#users-other-than-root`;
 
 /** What a stack does differently than under Docker. The differences that break a stack most often come first. */
 const DIFFERENCES = {
   mountedFolder: "unlike a mounted folder, the files of these folders do not hide the image's, and no program can " +
-    "replace them",
+    "replace them; to get real folders, set 'x-harmony-fleet: {checkout: true}'; if the deployment runs already, " +
+    "first copy out what its programs have changed in these files, and know that an existing volume keeps the " +
+    `image's files; see ${CHECKOUTS_GUIDE}`,
+  checkout: "a device's edit to a file of these folders lasts until a release changes that file, and is then saved; " +
+    `if the deployment runs without checkout today, first copy its edits out; see ${CHECKOUTS_GUIDE}`,
   lostChanges: "these files travel in the manifest, so changes to them do not last; add :ro if there are none",
   writableReader: "these services can create files in the folder despite :ro, because another service writes to it",
   emptyFolder: "these folders are left out, since they have no file to carry",
@@ -66,6 +71,7 @@ const STEPS = {
   ownedDevicePath: "these paths must exist on each device, where the service's user has another ID; give each to the " +
     `agent's user, and run its command as that user; see ${USERS_GUIDE}`,
   hardware: "root must grant the hardware on each device",
+  init: "init needs the package catatonit on each device; a device without it keeps its old containers",
   lowPort: "root must allow ports below 1024 on each device, unless it already allows a lower one",
 };
 

@@ -56,21 +56,36 @@ function fileOwner({ field, hasReadOnlyRoot, user }: Mount, shown: string): Owne
 }
 
 /**
- * Chooses the user and group that own a volume. The volume replaces a mount of a local folder, such as `./data`.
+ * Chooses the owner that one mount asks for in the volume that replaces a local folder, such as `./data`.
  *
  * @param mounts The mounts of all services
  */
-export function folderOwner(mount: Mount, mounts: readonly Mount[], shown: string): Owner {
-  const own = ownerOf(mount.user);
-  if (mount.readOnly || mount.user === undefined || isRoot(mount.user)) return {};
-  if (own === undefined) return mount.field.note("namedUser", `${mount.user} in ${shown}`) ?? {};
-  const writers = mounts.filter(({ readOnly, source }) => source === mount.source && !readOnly);
-  const first = writers.map(({ user }) => ownerOf(user)).find((owner) => owner !== undefined) ?? own;
-  if (first.uid === own.uid) return first;
-  mount.field.loss(
-    `user ${own.uid} cannot create files in ${shown}, which belongs to user ${first.uid}; give both services one user`,
+export function folderOwner(mount: Mount, mounts: readonly Mount[]): Owner {
+  const shared = sharedOwner(mount.source, mounts);
+  if (mount.readOnly || shared === undefined || shared.uid !== ownerOf(mount.user)?.uid) return {};
+  return shared;
+}
+
+/** Reports a user who may be unable to write to the volume that replaces a local folder. */
+export function reportLockedOutUser(
+  { field, readOnly, source, user }: Mount,
+  mounts: readonly Mount[],
+  shown: string,
+): void {
+  if (readOnly || user === undefined || isRoot(user)) return;
+  const own = ownerOf(user)?.uid;
+  if (own === undefined) return field.note("namedUser", `${user} in ${shown}`);
+  const first = sharedOwner(source, mounts)?.uid;
+  if (first === own) return;
+  field.loss(
+    `user ${own} cannot create files in ${shown}, which belongs to user ${first}; give both services one user`,
   );
-  return {};
+}
+
+/** The owner that suits all mounts of a local folder: the first user, other than root, who writes to it. */
+export function sharedOwner(folder: string, mounts: readonly Mount[]): Owner | undefined {
+  const writers = mounts.filter(({ readOnly, source }) => source === folder && !readOnly);
+  return writers.map(({ user }) => ownerOf(user)).find((owner) => owner !== undefined);
 }
 
 /** Tells the user how to prepare a bind-mounted host path on each device, so that the service can use it. */

@@ -14,6 +14,7 @@ import {
 } from "../../contracts/core/limits.ts";
 import { isDefault } from "./defaults.ts";
 import type { Field } from "./field.ts";
+import { isWaived } from "./findings.ts";
 import { parseBoolean, parseDecimal, parseMebibytes, parseSeconds, splitCommand } from "./units.ts";
 
 /** Linux capabilities that Compose files add to control the host. A rootless container gets no such control. */
@@ -75,6 +76,16 @@ function commandOf(service: Field) {
 function wordsOf(field: Field, split: (line: string) => string[]): string[] | undefined {
   if (!Array.isArray(field.written)) return field.read(split);
   return field.items().map((word) => word.text() ?? "");
+}
+
+/** Converts `init`. A waiver leaves it out, so that a running deployment need not change, nor its devices. */
+export function initOf(service: Field, waivers: readonly string[]): true | undefined {
+  const field = service.get("init");
+  if (isDefault(field)) return undefined;
+  if (isWaived(field, waivers)) return field.loss("no init process is added; remove the waiver to get one");
+  if (!field.read(parseBoolean)) return undefined;
+  field.note("init");
+  return true;
 }
 
 export function lifecycleOf(service: Field) {

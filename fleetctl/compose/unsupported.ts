@@ -29,7 +29,6 @@ const LOSSES: ByKeys<string> = [
   ["group_add", "a container gets the groups of its devices by itself; for another, set user to UID:GID"],
   ["pid ipc uts cgroup cgroup_parent userns_mode", "containers share no namespace but the network; remove it"],
   ["gpus runtime", "devices run Podman's default runtime; list the hardware under devices"],
-  ["init", "no init process is added; put one such as tini into the image if the program leaves zombies"],
   ["dns dns_search dns_opt domainname", "containers use the device's resolver; put fixed names under extra_hosts"],
   ["ipam ipv4_address ipv6_address mac_address", "Podman chooses the addresses; use the services' names"],
   ["internal", "a deployment's network can always reach the outside; network_mode none cuts a container off"],

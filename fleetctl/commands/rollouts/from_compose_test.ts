@@ -604,3 +604,17 @@ Deno.test("from-compose notes an image that comes from a variable's default", as
   assertEquals((await converted(compose, {}, "--env TAG=1.1")).err, "");
   assertEquals((await converted(compose, { ".env": "TAG=1.1" })).err, "");
 });
+
+Deno.test("from-compose carries over init, unless it is waived", async () => {
+  const compose = web("init: true", "  db: {image: redis, init: yes}");
+  const { err, first, others } = await converted(compose);
+  assertEquals([first.init, others[0]?.init, noted(err, "catatonit")], [true, true, ["web, db"]]);
+  const plain = (await converted(web(""))).first;
+  for (const [waiver, dbInit] of [["init", undefined], ["web.init", true]] as const) {
+    const waived = await converted(compose, {}, `--waive ${waiver}`);
+    assertEquals([waived.first, waived.others[0]?.init], [plain, dbInit]);
+    assertStringIncludes(waived.err, "waived: services.web.init");
+  }
+  for (const value of ["false", "null", "$UNSET"]) assertEquals((await converted(web(`init: ${value}`))).first, plain);
+  assertStringIncludes((await convert(web("init: /sbin/tini"))).err, "services.web.init: must be true or false");
+});

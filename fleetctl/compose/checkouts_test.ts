@@ -1,0 +1,126 @@
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { filesOf } from "../../lib/packed_files.ts";
+import { convert, converted, noted, web } from "../../testing/fleetctl/compose_projects.ts";
+import { EXIT } from "../errors.ts";
+
+const KEY = "x-harmony-fleet: {checkout: true}\n";
+const other = (keys: string) => `  other: {image: a, ${keys}}`;
+
+Deno.test("from-compose makes a checkout of each project folder, under the name that its volume has without one", async () => {
+  const compose = web(`volumes: ["./conf.d:/etc/conf.d:ro", "./data:/data", "./new:/new", "./empty:/empty:ro"]`);
+  const files = { "conf.d/shop.conf": "shop", "data/bin/run.sh": "exit", "data/none": "", "empty/.gitkeep": "" };
+  const { first } = await converted(KEY + compose, files);
+  const dataFiles = [{ target: "/bin/run.sh", mode: "0755", content: "exit" }, { target: "/none", content: "" }];
+  assertEquals(first.volumes, [
+    {
+      type: "named",
+      source: "shop_folder_conf.d",
+      target: "/etc/conf.d",
+      readOnly: true,
+      checkout: { files: [{ target: "/shop.conf", content: "shop" }] },
+    },
+    { type: "named", source: "shop_folder_data", target: "/data", checkout: { files: dataFiles } },
+    { type: "named", source: "shop_folder_new", target: "/new", checkout: {} },
+    { type: "named", source: "shop_folder_empty", target: "/empty", readOnly: true, checkout: {} },
+  ]);
+  assertEquals(first.files, undefined);
+  const plain = await converted(compose, files);
+  assertEquals(plain.first.volumes?.map(({ source }) => source), ["shop_folder_data", "shop_folder_new"]);
+  assertEquals(
+    await converted(`x-harmony-fleet: {checkout: false}\n${compose}`, files).then(({ first }) => first),
+    plain.first,
+  );
+});
+
+Deno.test("from-compose keeps single files and configs as mounts, also inside a checkout", async () => {
+  const { first } = await converted(
+    KEY + web(
+      `volumes: ["./app:/app", "./site.ini:/app/app.ini:ro", "./motd:/etc/motd:ro"], configs: [{source: c, target: /app/c}]`,
+      "configs: {c: {content: config}}",
+    ),
+    { "app/main": "main", "app/app.ini": "default", "site.ini": "site", "motd": "hello" },
+  );
+  assertEquals(first.files?.map(({ target }) => target), ["/app/app.ini", "/etc/motd", "/app/c"]);
+  assertEquals(first.volumes?.map(({ checkout }) => checkout), [{ files: [{ target: "/main", content: "main" }] }]);
+});
+
+Deno.test("from-compose gives all sharers of a folder one checkout, with every file that one of them can see", async () => {
+  const { first, others: [second] } = await converted(
+    KEY + web(
+      `volumes: ["./app:/app", "./own:/app/conf", /app/modules], tmpfs: /app/run`,
+      other(`volumes: ["./app:/srv:ro", /srv/modules/big], tmpfs: /srv/run`),
+    ),
+    { "app/conf/a": "a", "app/modules/small": "b", "app/modules/big/c": "c", "app/run/pid": "1", "own/d": "d" },
+  );
+  assertEquals(first.volumes?.[0]?.checkout?.files?.map(({ target }) => target), ["/conf/a", "/modules/small"]);
+  assertEquals(second?.volumes?.[0]?.checkout, first.volumes?.[0]?.checkout);
+  assertEquals(first.volumes?.[1]?.checkout, { files: [{ target: "/d", content: "d" }] });
+});
+
+Deno.test("from-compose gives a checkout to its writer, also in the mounts of its readers", async () => {
+  const compose = (user: string) =>
+    KEY + web(`user: ${user}, volumes: ["./www:/in:ro"]`, other(`user: "1000:70", volumes: ["./www:/out"]`));
+  const { first, others } = await converted(compose("101"), { "www/index": "a" });
+  const mounts = [first, ...others].flatMap(({ volumes = [] }) => volumes);
+  assertEquals(mounts.map(({ gid, readOnly, uid }) => [uid, gid, readOnly]), [[1000, 70, true], [1000, 70, undefined]]);
+  const twoWriters = compose("101").replace(":ro", "");
+  assertStringIncludes((await convert(twoWriters)).err, "user 1000 cannot create files in ./www");
+  assertEquals((await convert(twoWriters, {}, "--waive other.volumes")).code, EXIT.ok);
+});
+
+Deno.test("from-compose packs a shared checkout alike for all sharers", async () => {
+  const content = "channel = 1\n".repeat(1_000);
+  const files = Object.fromEntries(Array.from({ length: 8 }, (_, index) => [`conf/${index}`, content]));
+  const { first, others } = await converted(KEY + web("volumes: [./conf:/a]", other("volumes: [./conf:/b]")), files);
+  const checkout = first.volumes?.[0]?.checkout ?? {};
+  assertEquals([checkout.files, filesOf(checkout).length, filesOf(checkout)[0]], [undefined, 8, {
+    target: "/0",
+    content,
+  }]);
+  assertEquals(others[0]?.volumes?.[0]?.checkout, checkout);
+});
+
+Deno.test("from-compose refuses two checkouts whose volumes would have one name, even with a waiver", async () => {
+  const compose = KEY + web(`volumes: ["./a/b:/one:ro", "./a_b:/two:ro"]`);
+  const { code, err } = await convert(compose, { "a/b/x": "", "a_b/y": "" }, "--waive volumes");
+  assertStringIncludes(err, "error: services.web.volumes[1]: ./a_b and ./a/b would share the volume shop_folder_a_b");
+  assertEquals(code, EXIT.badDocument);
+});
+
+Deno.test("from-compose recommends checkouts, and warns a deployment that runs without them", async () => {
+  const { err } = await converted(web("volumes: [./data:/data]"), { "data/flows.json": "[]" });
+  for (
+    const words of ["x-harmony-fleet: {checkout: true}", "first copy out", "existing volume keeps the image's files"]
+  ) {
+    assertEquals(noted(err, words), ["web: ./data at /data"]);
+  }
+});
+
+Deno.test("from-compose does not note for a checkout what holds only for mounted files", async () => {
+  const keys = `read_only: true, entrypoint: /data/run.sh, healthcheck: {test: ok}, volumes: [./data:/data]`;
+  const { err, first } = await converted(
+    KEY + web(keys, other(`restart: always, healthcheck: {test: ok}, volumes: ["./data:/in:ro"]`)),
+    { "data/run.sh": "#!/bin/sh\n" },
+  );
+  assertEquals(noted(err, "lasts until a release changes that file"), ["web: ./data"]);
+  assertEquals(noted(err, "without Docker's data"), ["web, other: ./data becomes shop_folder_data"]);
+  assertEquals([err.match(/^note: /gm)?.length, first.entrypoint], [2, ["/data/run.sh"]]);
+});
+
+Deno.test("from-compose still checks the files of a checkout for passwords", async () => {
+  const { err } = await converted(KEY + web(`volumes: ["./conf:/conf:ro"]`), { "conf/app.ini": "password = a" });
+  assertEquals(noted(err, "seem to hold a password"), ["web: /conf/app.ini"]);
+});
+
+Deno.test("from-compose names a checkout key that is mistyped or misplaced", async () => {
+  for (
+    const [compose, message] of [
+      [`x-harmony-fleet: {checkout: all}\n${web("")}`, "x-harmony-fleet.checkout: must be true or false"],
+      [`x-harmony-fleet: {checkouts: true}\n${web("")}`, "is not a known key; use checkout"],
+      [web("x-harmony-fleet: {checkout: true}"), "belongs under x-harmony-fleet at the top level"],
+    ] as const
+  ) {
+    const { code, err } = await convert(compose);
+    assert(code === EXIT.badDocument && err.includes(message), err);
+  }
+});
