@@ -250,7 +250,7 @@ export const CONTAINER_SETTINGS = {
   ),
   hostname: described(
     "Its own host name, which is also a name in the deployment's network. By default, the agent derives one from the device's id, " +
-      "and keeps it through changes. A clone of a device keeps that device's names.",
+      "and keeps it through changes. Copying a device's disk copies these host names too.",
     optional(hostName(OWN_HOST_NAME_MAX_CHARS)),
   ),
   extraHosts: described("Lines for its /etc/hosts.", optional(list(extraHost, SETTINGS_MAX))),

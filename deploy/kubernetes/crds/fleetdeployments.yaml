@@ -557,8 +557,8 @@ spec:
                               pattern: ^\w(?:[\w-]*\w)?(?:\.\w(?:[\w-]*\w)?)*$
                           hostname:
                             description: Its own host name, which is also a name in the deployment's network. By default, the agent derives one from
-                              the device's id, and keeps it through changes. A clone of a device keeps that device's
-                              names. A host name (letters, digits, _ and inner . -), up to 64 characters.
+                              the device's id, and keeps it through changes. Copying a device's disk copies these host
+                              names too. A host name (letters, digits, _ and inner . -), up to 64 characters.
                             type: string
                             minLength: 1
                             maxLength: 64
