@@ -152,6 +152,7 @@ export class LiveFleet {
 
   constructor(fleet: FleetAccess, log: Logger) {
     this.fleet = fleet;
+    this.view.store = fleet.store.id;
     this.isStoreUnused = fleet.isStoreUnused ?? false;
     this.#log = log;
     this.#currentAtMs = fleet.nowMs();

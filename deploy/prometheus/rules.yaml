@@ -11,7 +11,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "No fleet-operator is answering, so nothing new starts and no other alert can fire"
-          command: "systemctl status fleet-operator"
+          command: "fleetctl status"
           runbook: docs/troubleshooting/status.md#operatordown
 
       - alert: HarmonyFleetNatsDown

@@ -110,3 +110,21 @@ Deno.test("statuses that Kubernetes refuses are reported with their cause, and a
     assertEquals(found, [["OperatorDown", urgent, problem]]);
   }
 });
+
+Deno.test("OperatorDown points to systemd with the embedded store, and to the pods with a Kubernetes store", async () => {
+  const fleet = await MemoryFleet.open();
+  await stopOperator(fleet);
+  const advice = async () => {
+    const { view } = await readFleetView(fleet.access);
+    return statusReport(view, FLEET_NOW_MS).findings.map(({ code, command, why }) => [code, command, why.slice(1)]);
+  };
+  assertEquals<unknown>(await advice(), [["OperatorDown", "systemctl status fleet-operator", []]]);
+
+  Object.assign(fleet.store, { id: kubernetesStore("shops") });
+  await activateStore(fleet.bus, fleet.store.id);
+  assertEquals<unknown>(await advice(), [[
+    "OperatorDown",
+    "kubectl -n shops get pods -l app.kubernetes.io/name=fleet-operator",
+    ["If the operator runs outside the cluster, run 'systemctl status fleet-operator' there"],
+  ]]);
+});

@@ -9,6 +9,7 @@ import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
 import { LIVENESS_OVERDUE_MS } from "../liveness/liveness.ts";
 import { age, byteSize, counted, joined, someNames } from "../display/format.ts";
 import { describeAction, rolloutAction } from "../display/suggestions.ts";
+import type { StoreId } from "../ports/resource_store.ts";
 import { isStopped } from "../rollout/advice.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS, NOTHING_STARTS } from "./control_plane_findings.ts";
@@ -67,16 +68,25 @@ function* operatorDownFindings(view: FleetView, nowMs: number): Iterable<Finding
     urgent,
     subject: "fleet",
     what: urgent ? "fleet-operator is not running, or cannot write" : "fleet-operator has not caught up yet",
-    why: [oldest.what],
+    ...operatorCheck(view.store, oldest),
     since: instantOf(oldest.sinceMs),
     next: NOTHING_STARTS,
-    command: shell`systemctl status fleet-operator`,
     ...statuses && {
       what: "Kubernetes refuses the statuses that fleet-operator writes",
       why: [statuses.problem, "Check the operator's login, and apply the CRDs, policies and roles of its version"],
       next: "This report goes out of date, and can miss an outage",
       command: shell`kubectl apply -f deploy/kubernetes/crds -f deploy/kubernetes/admission.yaml`,
     },
+  };
+}
+
+/** Says where to look for the operator. With a Kubernetes store it usually runs in that namespace, but need not. */
+function operatorCheck(store: StoreId, { what }: OverdueWork): Pick<Finding, "why" | "command"> {
+  const onServer = shell`systemctl status fleet-operator`;
+  if (store.kind === "embedded") return { why: [what], command: onServer };
+  return {
+    why: [what, `If the operator runs outside the cluster, run '${onServer}' there`],
+    command: shell`kubectl -n ${store.namespace} get pods -l app.kubernetes.io/name=fleet-operator`,
   };
 }
 

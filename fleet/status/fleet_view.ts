@@ -16,6 +16,7 @@ import { type DeviceProblem, type DeviceProblemCode, deviceProblems, upgradingSi
 import { timedState } from "../devices/device_state.ts";
 import type { RecentChange } from "../devices/recent_changes.ts";
 import { NAMED_DEVICES_MAX, withFirstName } from "../display/format.ts";
+import { EMBEDDED_STORE, type StoreId } from "../ports/resource_store.ts";
 import { ReleaseCounts } from "../releases/release_counts.ts";
 import { Tally } from "../rollout/tally.ts";
 import { Timeline } from "../rollout/timeline.ts";
@@ -43,6 +44,8 @@ export class DeploymentTally extends Tally {
 }
 
 export class FleetView {
+  /** The store from which the resources were read. */
+  store: StoreId = EMBEDDED_STORE;
   // The fleet's releases, deployments, task runs and schedules, each keyed by name.
   readonly releases = new Map<string, AgentRelease>();
   readonly deployments = new Map<string, FleetDeployment>();

@@ -41,6 +41,7 @@ type Problem = Promise<string | undefined>;
 export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetView; unchecked: string[] }> {
   const { store } = fleet;
   const view = new FleetView();
+  view.store = store.id;
   for (const release of await store.list("AgentRelease")) view.releases.set(release.metadata.name, release);
   for (const deployment of await store.list("FleetDeployment")) {
     view.deployments.set(deployment.metadata.name, deployment);
