@@ -141,6 +141,7 @@ function sharedIdAdvice({ sharedIdSince }: DeviceStatus, { device }: DeviceDetai
     [
       "find each duplicate (often a cloned SD card) and give it a new id: install.sh --device-id NAME",
       "if it joined with a token, delete /var/lib/harmony-fleet/agent/device-key there, and run install.sh --join",
+      "a clone also keeps its containers' host names; if they must differ, set it up again from a fresh image",
       commandStep("confirm that only one machine is left", shell`fleetctl device confirm ${name}`),
     ],
   );

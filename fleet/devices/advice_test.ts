@@ -111,6 +111,10 @@ Deno.test("deviceAdvice() says that two machines have one id, whatever else is w
   assert(text(shared).includes("fleetctl device confirm"));
 });
 
+Deno.test("deviceAdvice() warns that a new id does not give a clone's containers new host names", () => {
+  assert(text({ sharedIdSince: ago(60_000) }).includes("a clone also keeps its containers' host names"));
+});
+
 Deno.test("deviceAdvice() covers every startup step", () => {
   for (const step of READINESS_STEPS) {
     const advice = deviceAdvice(view({ step, blocked: "it waits" }));
