@@ -5,6 +5,7 @@
  * @module
  */
 import { buildScript, type BuiltScript } from "../../build/script_form.ts";
+import { agentDeno } from "./own_cache.ts";
 
 /** What is wrong with a bad agent. */
 export const AGENT_DEFECTS = ["never-ready", "exits-0", "exits-1", "exits-75", "self-test-fails"] as const;
@@ -43,7 +44,7 @@ export interface AgentBuild {
   readonly defect?: AgentDefect;
   /** JavaScript in front of the agent, for defects of one test. */
   readonly prelude?: string;
-  /** Where the device has its deno. Default this one */
+  /** Where the device has its deno. Default {@link agentDeno} */
   readonly denoPath?: string;
 }
 
@@ -55,7 +56,7 @@ export interface AgentBuild {
  */
 export function buildAgent(
   directory: string,
-  { version, defect, prelude, denoPath }: AgentBuild,
+  { version, defect, prelude, denoPath = agentDeno() }: AgentBuild,
 ): Promise<BuiltScript> {
   const lines = [defect === undefined ? "" : defectPrelude(defect, version), prelude ?? ""].filter((code) =>
     code !== ""
@@ -66,6 +67,6 @@ export function buildAgent(
     version,
     outPath: `${directory}/fleet-agent-v${version}${defect === undefined ? "" : `-${defect}`}`,
     ...(lines === "" ? {} : { prelude: lines }),
-    ...(denoPath === undefined ? {} : { denoPath }),
+    denoPath,
   });
 }

@@ -12,6 +12,7 @@ import { errorText } from "../../contracts/core/errors.ts";
 import type { ProgramName } from "../../build/programs.ts";
 import type { BuiltScript } from "../../build/script_form.ts";
 import { runProgram } from "../run_program.ts";
+import { agentDeno } from "./own_cache.ts";
 
 /** A built release. */
 export interface EarlierRelease {
@@ -57,7 +58,7 @@ async function isFolder(path: string): Promise<boolean> {
 
 /** The deno that makes the programs is the one that runs them, by its path. */
 function folderOf(commit: string): string {
-  const deno = sha256Hex(`${Deno.version.deno} ${Deno.execPath()}`).slice(0, 8);
+  const deno = sha256Hex(`${Deno.version.deno} ${agentDeno()}`).slice(0, 8);
   return join(REPOSITORY_ROOT, ".tools", "earlier-releases", `${nameOf(commit)}-${deno}`);
 }
 
@@ -80,7 +81,7 @@ export async function buildRelease(commit: string): Promise<EarlierRelease> {
       await runProgram("git", ["archive", "--output", join(temp, "source.tar"), commit], { cwd: REPOSITORY_ROOT });
       await runProgram("tar", ["-xf", join(temp, "source.tar"), "-C", source], { cwd: temp });
       const main = join(source, "build", "main.ts");
-      const options = ["--format", "script", "--deno", Deno.execPath(), "--out", join(temp, "release")];
+      const options = ["--format", "script", "--deno", agentDeno(), "--out", join(temp, "release")];
       await runProgram(Deno.execPath(), ["run", "--quiet", "--allow-all", main, ...options], { cwd: source });
       await Deno.rename(temp, folder);
     } finally {

@@ -18,6 +18,7 @@ import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts
 import { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
 import { buildLabProgram } from "../../../testing/builds/lab_program.ts";
 import { buildEnvironment, labToolchain } from "../../../testing/builds/lab_toolchain.ts";
+import { agentDeno } from "../../../testing/builds/own_cache.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { runProgram, tryProgram } from "../../../testing/run_program.ts";
@@ -164,6 +165,7 @@ async function checkForms(bin: string): Promise<void> {
     program: "fleet-agent",
     version: "1.1.0",
     outPath: `${fleet.directory}/script`,
+    denoPath: agentDeno(),
   });
   const device = await FleetDevice.create({
     id: DEVICE_ID,

@@ -71,6 +71,7 @@ Deno.test("a candidate that is a deno program passes", () =>
   withWorld(async ({ directory, script, probe }) => {
     await Deno.writeTextFile(`${directory}/candidate.js`, `console.log(${JSON.stringify(REPORT)});`);
     const path = await script(
+      `export DENO_DIR='${directory}/cache'`,
       `exec '${Deno.execPath()}' run --no-config --cached-only '${directory}/candidate.js' "$@"`,
     );
     assertEquals(verdict(await probe(path)), "passed");
