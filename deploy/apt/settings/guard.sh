@@ -141,7 +141,12 @@ after_removal() {
 # retry TASK: puts an undecided version in place again. The task then reboots the device.
 retry() {
   lock_and_read
-  [ "$(column_of_state VERDICT)" = undecided ] && has_set new || return 0
+  [ "$(column_of_state VERDICT)" = undecided ] || return 0
+  if ! has_set new; then
+    cause="$cause; no copy was left for another try"
+    fire TaskFindsNoCopy
+    return 0
+  fi
   prepare_retry
   task=$1 boots=0 tries=0
   fire TaskRetries

@@ -1,7 +1,6 @@
 /** The guard's trial of settings from a task, boot by boot. `tests/lab/scenarios/settings_trial.ts` runs it on systemd. */
 import { assert, assertEquals, assertMatch } from "@std/assert";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
-import { runProgram } from "../../../testing/run_program.ts";
 import { GUARD_VERDICTS } from "../../../updater/system_upgrade/guard_record.ts";
 import {
   type Boot,
@@ -311,7 +310,7 @@ test("settings get their next try although the disk was full at the rollback", a
   await assertBoot(space, {}, "runs on: accepted, new");
 });
 
-test("settings that were only unpacked get their trial on a disk that stays full, and say what they need", async (space) => {
+test("settings that were only unpacked get their trial on a disk that stays full, but no second one", async (space) => {
   const full = { ...OFFLINE, isDiskFull: true };
   space.write({ [NETWORK]: "own", "settings/files/etc/network.conf": "new" });
   await space.dpkgInTask("--unpack", await space.publish());
@@ -319,7 +318,9 @@ test("settings that were only unpacked get their trial on a disk that stays full
   await assertBoot(space, full, "reboots: applied, new");
   await assertBoot(space, full, "reboots: restored, own");
   await assertBoot(space, { ...full, agentReadyS: 1_200 }, "runs on: undecided, own");
-  assertMatch((await space.record())?.cause ?? "", /so build them again$/);
+  await space.retryInTask();
+  await assertBoot(space, {}, "runs on: rejected, own");
+  assertMatch((await space.record())?.cause ?? "", /no copy was left for another try$/);
 });
 
 test("a full disk puts off a try that could not be undone, and ends one that is half in place", async (space) => {
@@ -344,20 +345,11 @@ test("a full disk puts off a try that could not be undone, and ends one that is 
   assertEquals(space.read("device/etc/old.conf"), "good");
 });
 
-test("a read-only root fails the trial, unless the good fstab asks for it", async (space) => {
-  const mountPoint = (await runProgram("stat", ["-c", "%m", space.folder])).trim();
-  const fstab = (options: string) => `# ${mountPoint} ext4 ro\nroot ${mountPoint} ext4 ${options} 0 1\n`;
-  const remounts = () => space.takeCalls().flatMap((call) => call.match(/remount,\w+/) ?? []);
-  space.write({ "device/etc/fstab": fstab("errors=remount-ro"), "settings/files/etc/fstab": fstab("ro") });
+test("settings that leave the root read-only are undone", async (space) => {
   await installNetwork(space);
   await assertBoot(space, { isReadOnly: true }, "reboots: restored, own");
+  assertMatch(space.takeCalls()[0] ?? "", /^0 mount -o remount,rw /);
   assertEquals((await space.record())?.cause, "the root file system stayed read-only");
-  await space.boot();
-
-  space.write({ "device/etc/fstab": fstab("noatime,ro") });
-  await installNetwork(space);
-  await assertBoot(space, { isReadOnly: true }, "runs on: accepted, new");
-  assertEquals(remounts(), ["remount,rw", "remount,ro"]);
 });
 
 test("root's install by hand ends a trial, and a removal after a rollback keeps the device's files", async (space) => {

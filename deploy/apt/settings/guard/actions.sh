@@ -17,7 +17,7 @@ OFFLINE_POLL_SECONDS=30
 # Runs at each boot until the version has a verdict and the device is online.
 watch() {
   is_read_only=no
-  touch -- "$root$GUARD" 2>/dev/null || { is_read_only=yes && remount rw; }
+  touch -- "$root$GUARD" 2>/dev/null || { is_read_only=yes && remount_writable; }
   lock_and_read
   # systemd also starts the service after a crash, and in the very boot in which dpkg has enabled it.
   is_booting=no
@@ -34,16 +34,6 @@ watch() {
     [ "${action:--}" = - ] || "$action"
   done
   let_boot_continue
-  [ "$is_read_only" = no ] || ! is_read_only_by_design || never_fail remount ro
-}
-
-# Whether the good fstab mounts the guard's file system read-only. Root then remounts it for each task.
-is_read_only_by_design() {
-  fstab=$root/etc/fstab
-  ! paths_of good | grep -Fqx /etc/fstab || fstab=$root$GUARD/good/files/etc/fstab
-  lines_in "$fstab" | awk -v mount_point="$(guard_mount_point)" '
-    $1 !~ /^#/ && $2 == mount_point && $4 ~ /(^|,)ro(,|$)/ { is_found = 1 }
-    END { exit !is_found }'
 }
 
 # A file of the settings may lie on any file system, and so may dpkg's database and a hold. A device without a hardware
@@ -84,11 +74,8 @@ check_new() {
 # Each of the two checks sets $cause if it fails.
 run_agent_check() {
   let_boot_continue
-  # The next boot would find no guard to remount the file system.
-  if [ "$is_read_only" = yes ] && ! is_read_only_by_design; then
-    cause='the root file system stayed read-only'
-    return 1
-  fi
+  # The next boot would find no guard to remount the file system, so the checks would prove nothing about that boot.
+  [ "$is_read_only" = no ] || { cause='the root file system stayed read-only' && return 1; }
   if ! retry_until "$((started + TRIAL_SECONDS))" "$POLL_SECONDS" has_boot_ended; then
     status=$(agent_status)
     cause="the agent did not become ready${status:+: $status}"
@@ -122,7 +109,6 @@ save_new() {
   await_early_boot
   # The disk was full when dpkg installed the files.
   has_set new || save_new_files
-  has_set new || cause="$cause; the full disk kept no copy, so build them again"
   fire Saved
 }
 

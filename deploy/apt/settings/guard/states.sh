@@ -37,8 +37,10 @@ offline      good   undecided  await_nats      NatsReached       undecided
                                                TryIsDue          applying
                                                TryIsUnsafe       offline
                                                TaskRetries       applying
+                                               TaskFindsNoCopy   rejected
                                                Booted            offline
 undecided    good   undecided  tidy            TaskRetries       applying
+                                               TaskFindsNoCopy   rejected
 rejected     good   rejected   tidy
 applying     mixed  pending    apply_new       Switched          applied
                                                Failed            restoring

@@ -64,10 +64,11 @@ let_boot_continue() {
   is_boot_released=yes
 }
 
-guard_mount_point() { stat -c %m -- "$root$GUARD"; }
-
-# remount rw|ro. The two paths keep mount from looking the file system up in fstab, which may be the cause.
-remount() { mount -o "remount,$1" none "$(guard_mount_point)"; }
+# The two paths keep mount from looking the file system up in fstab, which may be the cause.
+remount_writable() {
+  mount_point=$(stat -c %m -- "$root$GUARD")
+  mount -o remount,rw none "$mount_point"
+}
 
 # retry_until UPTIME PAUSE COMMAND...: repeats the command until it succeeds. Fails once that uptime has passed.
 retry_until() {
