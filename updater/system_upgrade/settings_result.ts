@@ -8,6 +8,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import type { FailureClass } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import { type LedgerRun, statusOfRun } from "../../contracts/updater/ledger.ts";
 import { hasOnlySkippedSources, type SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import type { GuardRecord } from "./guard_record.ts";
@@ -45,7 +46,10 @@ export function judgeSettings(run: LedgerRun, record: GuardRecord | null, isOver
     if (!isOverdue) return { kind: "waiting", version: record.version };
     return failed("SettingsUndecided", `settings ${record.version} got no verdict from fleet-settings-trial.service`);
   }
-  if (run.missingSettings !== undefined) return failed("SettingsNotInstalled", run.missingSettings);
+  if (run.missingSettings !== undefined) {
+    const skipped = run.skippedSources === undefined ? "" : `; skipped sources: ${run.skippedSources}`;
+    return failed("SettingsNotInstalled", bounded(`${run.missingSettings}${skipped}`));
+  }
   if (record === null || record.verdict === "accepted") return { kind: "unchanged" };
   const reason = record.verdict === "rejected" ? "SettingsRejected" : "SettingsUndecided";
   return failed(reason, `settings ${record.version} were undone, because ${record.cause}`);

@@ -192,8 +192,12 @@ Deno.test("settings that did not arrive fail the task, after it has patched and 
   assertStringIncludes(device.updater.status?.error ?? "", "Depends: typo");
   await device.run(2);
   assertEquals([device.isRebooting, await device.result()], [false, "failed SettingsNotInstalled"]);
-  device.missingSettings = undefined;
+  device.sources = { skippedSources: ["own (access refused)"] };
   await device.run(3);
+  assertStringIncludes(device.updater.status?.error ?? "", "typo; skipped sources: own (access refused)");
+  device.sources = {};
+  device.missingSettings = undefined;
+  await device.run(4);
   assertEquals(await device.result(), "succeeded NothingToDo");
 });
 
