@@ -14,6 +14,7 @@
  *
  * @module
  */
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceEntry, EntryContent, StagedEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
@@ -45,7 +46,6 @@ import {
   windowOf,
   type WindowStanding,
 } from "./waiting.ts";
-import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 
 /**
  * The longest delay between the opening of a window and the start of a device's change, in ms. Delays vary by device,
