@@ -1,4 +1,5 @@
 import { assertEquals } from "@std/assert";
+import { SECRET_PROBLEMS_MAX } from "../../contracts/rollouts/value_change.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { FAILED, instantAfter, openRecord, target } from "../../testing/samples/rollout_samples.ts";
 import type { Target } from "../rollout/target.ts";
@@ -47,4 +48,20 @@ Deno.test("each target is ready, failed or pending, and a pending one is due if 
   });
   assertEquals(counts, { targets: 6, ready: 1, failed: 1, pending: 4, waiting: 3, due: 2 });
   assertEquals(survey({}).counts, { targets: 0, ready: 0, failed: 0, pending: 0, waiting: 0, due: 0 });
+});
+
+Deno.test("problems with secrets are counted by device, sorted by reason and secret, and cut off at the limit", () => {
+  const notSet = (secret: string) => ({ reason: "NotSet", secret } as const);
+  const overlap = { reason: "GroupsOverlap", secret: "z" } as const;
+  const { secretProblems } = survey({
+    d1: { ...reporting({}), secretProblems: [notSet("b"), overlap] },
+    d2: { ...reporting({}), secretProblems: [notSet("a"), notSet("b")] },
+  });
+  assertEquals(secretProblems, [{ ...overlap, devices: 1 }, { ...notSet("a"), devices: 1 }, {
+    ...notSet("b"),
+    devices: 2,
+  }]);
+
+  const many = Array.from({ length: SECRET_PROBLEMS_MAX + 1 }, (_, index) => notSet(`s${index}`));
+  assertEquals(survey({ d1: { ...reporting({}), secretProblems: many } }).secretProblems?.length, SECRET_PROBLEMS_MAX);
 });
