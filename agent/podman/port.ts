@@ -27,7 +27,7 @@
  * @module
  */
 
-import type { ContainerContent } from "../../contracts/containers/container_content.ts";
+import type { ContainerContent, ContentVolume } from "../../contracts/containers/container_content.ts";
 import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 
@@ -163,6 +163,37 @@ export interface Addresses {
   assign(id: string, network: ContainerNetwork): Promise<boolean>;
 }
 
+/** What a container needs from one of its named volumes. */
+export interface CheckoutRequest {
+  /** The container's mount. Without a `checkout`, the files that the same deployment has shipped are taken out. */
+  readonly volume: ContentVolume;
+  readonly deploymentId: string;
+  /** The container's image and user. If the container can write to a new volume, they decide who owns it. */
+  readonly image: string;
+  readonly user: string | undefined;
+  /** Whether any container of the deployment can write to the volume. */
+  readonly isWritable: boolean;
+  /** Whether the files that leave were in service. Otherwise a return to them does not restore their edits. */
+  readonly replacesProven: boolean;
+  /** The paths in the volume that must exist, so that the container can mount something there. */
+  readonly mountPoints: readonly { readonly path: string; readonly isFolder: boolean }[];
+}
+
+export type SavedEdit = NonNullable<DeploymentStatus["savedEdits"]>[number];
+
+/** The files that releases write into volumes. */
+export interface Checkouts {
+  /**
+   * Brings a volume to the files of its `checkout`, and saves the local edits that this displaces. A return to earlier
+   * files restores their edits. Cheap if the files are there. After an interruption, any request may follow.
+   */
+  apply(request: CheckoutRequest): Promise<void>;
+  /** Reads what {@link Checkouts.savedEdits} needs to know of these volumes. Cheap after the first time, and never throws. */
+  load(volumes: readonly string[]): Promise<void>;
+  /** The edits that a deployment's releases have displaced from a volume, newest first. */
+  savedEdits(volume: string, deploymentId: string): SavedEdit[];
+}
+
 export type PullProgress = NonNullable<DeploymentStatus["containers"][number]["pull"]>;
 
 /**
@@ -192,6 +223,7 @@ export interface ContainerEngine {
   readonly networking: Networking;
   readonly addresses: Addresses;
   readonly secretStore: SecretStore;
+  readonly checkouts: Checkouts;
   /** Where the engine keeps its files. Undefined until the engine has reported the folder. */
   readonly storageFolder: string | undefined;
   /** Returns the engine's version. Also serves as a reachability check. */

@@ -133,6 +133,7 @@ export class WorkloadWorld {
 
   /** Begins a life. */
   begin(isOpen = true): WorkloadLife {
+    this.engine.restartAgent();
     this.#life = new WorkloadLife(this, isOpen);
     return this.#life;
   }

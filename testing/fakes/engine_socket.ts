@@ -174,6 +174,8 @@ async function answer(engine: FakeEngine, request: Request, logFileOf: LogFileOf
     if (!engine.volumes.has(name)) return new Response(null, { status: 404 });
     return new Response(null, { status: await engine.removeVolume(name) ? 204 : 409 });
   }
+  // These volumes have no folders, and thus no checkouts.
+  if (kind === "volumes" && action === "json") return new Response(null, { status: 404 });
   if (kind === "volumes") {
     return Response.json([...engine.volumes].map(([Name, type]) => ({ Name, Anonymous: type === "anonymous" })));
   }

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { VolumeCheckouts } from "../../agent/podman/checkout/volume_checkouts.ts";
 import { DiskFullError, engineError, pullFailure } from "../../agent/podman/engine_error.ts";
 import type {
   AnonymousVolume,
@@ -15,8 +16,10 @@ import type {
   SecretStore,
 } from "../../agent/podman/port.ts";
 import { engineReference, mountedVolumes } from "../../agent/podman/containers/spec_generator.ts";
+import { LABELS } from "../../agent/workloads/container_labels.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
 import { FakeAddresses } from "./fake_addresses.ts";
+import { FakeCheckoutStorage } from "./fake_checkout_storage.ts";
 import { FakeNetworking } from "./fake_networking.ts";
 
 interface Made {
@@ -69,6 +72,13 @@ export class FakeEngine implements ContainerEngine {
     (network) => this.networking.ensure(network),
   );
   readonly volumes = new Map<string, "named" | "anonymous">();
+  /** The files of the volumes that have had a checkout. */
+  readonly volumeFiles = new FakeCheckoutStorage((volume) =>
+    [...this.#containers.values()]
+      .filter(({ spec }) => spec.volumes.some(({ checkout, source }) => checkout && source === volume))
+      .map(({ spec }) => spec.labels[LABELS.deploymentId])
+  );
+  checkouts = this.#newCheckouts();
   /** The paths of each image's `VOLUME`s. By default an image of a registry has `/anonymous`. */
   readonly declared = new Map<string, readonly string[]>();
   /** The layer of each image. By default it has its own. */
@@ -98,6 +108,19 @@ export class FakeEngine implements ContainerEngine {
   readonly #damagedLayers = new Set<string>();
   #ids = 0;
   #nowS = 1_780_000_000;
+
+  constructor() {
+    this.volumeFiles.isFull = () => this.#lacksRoom;
+  }
+
+  /** Drops what the agent's process holds in memory, such as the lock of an interrupted checkout. */
+  restartAgent(): void {
+    this.checkouts = this.#newCheckouts();
+  }
+
+  #newCheckouts(): VolumeCheckouts {
+    return new VolumeCheckouts(this.volumeFiles, { nowMs: () => this.#tick() * 1_000 });
+  }
 
   async version(signal?: AbortSignal): Promise<string> {
     signal?.throwIfAborted();

@@ -7,7 +7,7 @@
  */
 import { existsSync } from "node:fs";
 import { object } from "../../../contracts/core/codec.ts";
-import { engineError } from "../engine_error.ts";
+import { DiskFullError, engineError } from "../engine_error.ts";
 import { anyString } from "./podman_answers.ts";
 import { decodeAnswer, type PodmanApi } from "./podman_api.ts";
 import { ScratchContainer } from "./scratch_container.ts";
@@ -15,6 +15,8 @@ import { ScratchContainer } from "./scratch_container.ts";
 /** The name of the temporary container that edits files. The empty volume used as its root has the same name. */
 const EDITOR = "fleet-volume-editor";
 const PROGRAM_FOLDERS = ["/usr", "/bin", "/lib", "/lib64"];
+/** The code with which a script reports a full disk. It is Linux's number for that error. */
+export const DISK_FULL_EXIT_CODE = 28;
 
 export interface FileEdit {
   readonly script: string;
@@ -52,6 +54,7 @@ export class FileEditor {
       await post("/libpod/containers/create", 201, this.#spec(Mountpoint, edit));
       await post(`${path}/start`, 204);
       const code = (await post(`${path}/wait`, 200)).body.trim();
+      if (code === `${DISK_FULL_EXIT_CODE}`) throw new DiskFullError(`Cannot ${what}: no space left on device`);
       if (code !== "0") throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: ${EDITOR} exited with code ${code}`);
     });
   }

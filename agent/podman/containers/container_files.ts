@@ -8,8 +8,8 @@
  * @module
  */
 import { FILE_MODE_DEFAULT } from "../../../contracts/containers/container_settings.ts";
-import { bytesOf, filesOf } from "../../../lib/packed_files.ts";
-import type { ContainerSpec, SecretStore } from "../port.ts";
+import { bytesOf, type ContainerFile } from "../../../lib/packed_files.ts";
+import type { SecretStore } from "../port.ts";
 import type { MountedSecret } from "./spec_generator.ts";
 
 const PREFIX = "fleet-file-";
@@ -29,12 +29,11 @@ export class ContainerFiles {
   }
 
   /**
-   * Stores the container's files as temporary Podman secrets, calls `create`, and removes the secrets again.
+   * Stores a container's files as temporary Podman secrets, calls `create`, and removes the secrets again.
    *
    * @param create Creates the container, with these secrets mounted
    */
-  async lend<T>(spec: ContainerSpec, create: (secrets: readonly MountedSecret[]) => Promise<T>): Promise<T> {
-    const all = filesOf(spec);
+  async lend<T>(all: readonly ContainerFile[], create: (secrets: readonly MountedSecret[]) => Promise<T>): Promise<T> {
     if (all.length === 0) return await create([]);
     const secrets: MountedSecret[] = [];
     try {

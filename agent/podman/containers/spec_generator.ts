@@ -4,14 +4,23 @@
  * @module
  */
 import { join } from "node:path";
+import { savedEditsFolder, savedEditsVolume } from "../../../contracts/containers/checkout.ts";
 import type { ContentVolume } from "../../../contracts/containers/container_content.ts";
 import { SECRET_MODE_DEFAULT, STOP_SIGNALS } from "../../../contracts/containers/container_settings.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { mountRecordText, MOUNTS_ANNOTATION } from "../volumes/mount_points.ts";
 import type { AnonymousVolume, ContainerNetwork, ContainerSpec } from "../port.ts";
 
-function mountOptions({ readOnly }: ContentVolume): string[] {
-  return [readOnly ? "ro" : "rw"];
+function mountOptions({ checkout, readOnly }: ContentVolume): string[] {
+  const access = readOnly ? "ro" : "rw";
+  // Without `nocopy`, Podman fills an empty volume with the image's files.
+  return checkout === undefined ? [access] : [access, "nocopy"];
+}
+
+/** The mounts through which a container reads the edits that releases have displaced from its checkouts. */
+function savedEditsMounts({ volumes }: ContainerSpec) {
+  const sources = new Set(volumes.filter(({ checkout }) => checkout !== undefined).map(({ source }) => source));
+  return [...sources].map((one) => ({ Name: savedEditsVolume(one), Dest: savedEditsFolder(one), Options: ["ro"] }));
 }
 
 /** The mount options that Podman gives an image's volume. */
@@ -60,6 +69,7 @@ export function specGenerator(
   const volumes = [
     ...spec.volumes.filter(({ type }) => type === "named")
       .map((volume) => ({ Name: volume.source, Dest: volume.target, Options: mountOptions(volume) })),
+    ...savedEditsMounts(spec),
     // The anonymous volumes inherited from the previous container normally exist. If someone has removed one,
     // `IsAnonymous` makes Podman recreate it as anonymous.
     ...mountedVolumes(spec, declared)

@@ -9,7 +9,10 @@ import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { CONTAINER_STOP_MAX_S } from "../../../contracts/core/limits.ts";
 import { OWN_LABEL_PREFIX } from "../../../contracts/containers/podman_workload.ts";
 import { systemClock, withDeadline } from "../../../lib/deadline.ts";
+import { filesOf } from "../../../lib/packed_files.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../../config.ts";
+import { PodmanCheckoutStorage } from "../checkout/podman_checkout_storage.ts";
+import { VolumeCheckouts } from "../checkout/volume_checkouts.ts";
 import { ContainerFiles } from "../containers/container_files.ts";
 import { asKilled, DeadContainers } from "../containers/dead_containers.ts";
 import { isNodeRemoved } from "../containers/device_nodes.ts";
@@ -145,6 +148,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly secretStore: PodmanSecrets;
   readonly networking: PodmanNetworking;
   readonly addresses: PodmanAddresses;
+  readonly checkouts: VolumeCheckouts;
   readonly #api: PodmanApi;
   readonly #volumes: PodmanVolumes;
   readonly #logLimit: LogLimit;
@@ -183,7 +187,6 @@ export class PodmanEngine implements ContainerEngine {
     const editor = new FileEditor(this.#api, this.#machineRoot);
     this.networking = new PodmanNetworking(this.#api, this.#machineRoot, editor);
     this.addresses = new PodmanAddresses(this.#api, (one) => this.#ensureNetwork(one), (step) => this.withRoom(step));
-    this.#volumes = new PodmanVolumes(this.#api, editor, this.#machineRoot);
     this.#logLimit = new LogLimit({
       api: this.#api,
       editor,
@@ -194,6 +197,15 @@ export class PodmanEngine implements ContainerEngine {
     // The temporary secrets that carry a container's files need no sync to disk of their own. Podman's storage is
     // synced once after the container is created.
     this.#files = new ContainerFiles(new PodmanSecrets(this.#api, () => Promise.resolve()));
+    const storage = new PodmanCheckoutStorage({
+      api: this.#api,
+      editor,
+      files: this.#files,
+      withRoom: (step) => this.withRoom(step),
+      machineRoot: this.#machineRoot,
+    });
+    this.checkouts = new VolumeCheckouts(storage, systemClock);
+    this.#volumes = new PodmanVolumes(this.#api, editor, this.checkouts, this.#machineRoot);
     this.#resuming = options.downloads && new ResumingPull(options.downloads, {
       api: this.#api,
       unpackTimeoutMs: this.#pullTimeoutMs,
@@ -489,7 +501,7 @@ export class PodmanEngine implements ContainerEngine {
     const spec = await this.networking.adaptSpec({ ...given, labels }, versions);
     if (spec.network !== undefined) await this.#ensureNetwork(spec.network);
     const send = (sent: ContainerSpec) =>
-      this.#files.lend(sent, (files) => {
+      this.#files.lend(filesOf(sent), (files) => {
         const body = specGenerator(sent, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {}), files);
         return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
       });

@@ -54,14 +54,20 @@ interface Inspected extends MountingContainer {
   readonly folders: DataFolders;
 }
 
+interface ShippedFiles {
+  shippedPaths(volume: string): Promise<ReadonlySet<string>>;
+}
+
 export class PodmanVolumes {
   readonly #api: PodmanApi;
   readonly #editor: FileEditor;
+  readonly #shipped: ShippedFiles;
   readonly #formerOwners: FormerOwners;
 
-  constructor(api: PodmanApi, editor: FileEditor, machineRoot = "") {
+  constructor(api: PodmanApi, editor: FileEditor, shipped: ShippedFiles, machineRoot = "") {
     this.#api = api;
     this.#editor = editor;
+    this.#shipped = shipped;
     this.#formerOwners = new FormerOwners(editor, machineRoot);
   }
 
@@ -124,10 +130,21 @@ export class PodmanVolumes {
   async #tidy(what: string, container: Inspected, decide: typeof editsBeforeRemoval): Promise<void> {
     if (container.volumes.size === 0) return;
     try {
-      await this.#edit(what, decide(container, await this.#findContainersSharingVolumes(what, container)));
+      const edits = decide(container, await this.#findContainersSharingVolumes(what, container));
+      await this.#edit(what, await this.#withoutShippedFiles(edits));
     } catch (error) {
       ignoreRefusal(error);
     }
+  }
+
+  /** A checkout may have put an empty file of its own where an older container had a mount point. */
+  async #withoutShippedFiles(edits: readonly VolumeEdit[]): Promise<VolumeEdit[]> {
+    const remaining: VolumeEdit[] = [];
+    for (const [volume, ofVolume] of Map.groupBy(edits, ({ volume }) => volume)) {
+      const shipped = await this.#shipped.shippedPaths(volume);
+      remaining.push(...ofVolume.filter(({ path }) => !shipped.has(path)));
+    }
+    return remaining;
   }
 
   async #findContainersSharingVolumes(what: string, { id, volumes }: Inspected): Promise<Inspected[]> {

@@ -33,7 +33,8 @@ class FullDisk extends PodmanApi {
   }
 }
 
-const volumesOf = (api: PodmanApi) => new PodmanVolumes(api, new FileEditor(api, ""));
+const volumesOf = (api: PodmanApi) =>
+  new PodmanVolumes(api, new FileEditor(api, ""), { shippedPaths: () => Promise.resolve(new Set()) });
 
 Deno.test("a first start fails if the volume cannot be given to its owner", async () => {
   const volumes = volumesOf(new FullDisk(NEVER));

@@ -239,7 +239,8 @@ async function tryOut(
   const missing = incoming.filter(({ started }) => started === undefined);
   for (const slot of missing) {
     if (undone.aborted) return false;
-    created.set(slot, await runForSlot(slot.key, () => createContainer(slot, successorName(slot.owner), options)));
+    const create = () => createContainer(slot, successorName(slot.owner), options, !change.isGoingBack);
+    created.set(slot, await runForSlot(slot.key, create));
   }
   if (!hasTrial || incoming.length === 0) return true;
   return await areProven(change, created, undone, options);

@@ -11,7 +11,7 @@ import type { DeploymentReason } from "../../../contracts/deployments/fleet_depl
 import { DiskFullError, engineError, ignoreRefusal } from "../../podman/engine_error.ts";
 import type { ExposedBinds } from "../../podman/volumes/exposed_binds.ts";
 import type { ContainerEngine, EngineContainer } from "../../podman/port.ts";
-import { containerSpec } from "../container_labels.ts";
+import { containerSpec, isRehearsal } from "../container_labels.ts";
 import type { ImagePuller } from "../images/image_puller.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { ContainerIdentities } from "../observe/container_identities.ts";
@@ -20,6 +20,7 @@ import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
 import type { Problem } from "../plan/plan_containers.ts";
 import type { SlotPlan, Step } from "../plan/plan_slots.ts";
 import { awaitedChecks } from "../plan/start_order.ts";
+import { checkoutRequests } from "./check_out.ts";
 import type { DeliveredSecrets } from "./delivered_secrets.ts";
 import { canRepair } from "./repair_check.ts";
 
@@ -259,13 +260,17 @@ function requirePlanned<T>(value: T | null | undefined): T {
 /**
  * Creates a container and returns its ID.
  *
+ * @param replacesProven Whether the container replaces a workload that was in service, and has not failed
  * @throws {StepFailure} if the creation fails, or a bind mount would expose a protected path of the device
  */
 export async function createContainer(
-  { imageId, owner, wanted }: SlotPlan,
+  slot: SlotPlan,
   name: string,
-  { engine, exposedBinds, identities, onProgress, secrets, survey }: ApplyOptions,
+  options: ApplyOptions,
+  replacesProven = false,
 ): Promise<string> {
+  const { imageId, owner, wanted } = slot;
+  const { engine, exposedBinds, identities, onProgress, secrets, survey } = options;
   for (const { source, type } of wanted?.volumes ?? []) {
     const exposed = type === "bind" ? await exposedBinds(source) : undefined;
     if (exposed === undefined) continue;
@@ -273,6 +278,9 @@ export async function createContainer(
   }
   const container = requirePlanned(wanted);
   await callEngine("create", () => secrets.provide(container));
+  // The files come before the container, because a boot starts a created container without the agent. During a
+  // rehearsal, the old containers still use their files.
+  if (!isRehearsal(owner)) await callEngine("create", () => checkOut(slot, replacesProven, options));
   const create = (image: string) =>
     identities.create(owner, container, (identity) => {
       const spec = containerSpec(container, owner, name, identity);
@@ -293,13 +301,23 @@ export async function createContainer(
 export async function startContainer(
   slot: SlotPlan,
   id: string,
-  { downtimes, identities }: ApplyOptions,
+  options: ApplyOptions,
 ): Promise<void> {
+  const { downtimes, identities } = options;
   try {
+    // A rollback can start an old container that was kept.
+    await callEngine("start", () => checkOut(slot, false, options));
     await callEngine("start", () => identities.start(slot, id));
   } finally {
     // A failed start counts too. Otherwise a container that cannot start would excuse the others' crashes for ever.
     downtimes.noteStart(slot.owner);
+  }
+}
+
+async function checkOut(slot: SlotPlan, replacesProven: boolean, { engine, onProgress }: ApplyOptions): Promise<void> {
+  for (const request of checkoutRequests(slot, replacesProven)) {
+    await engine.checkouts.apply(request);
+    onProgress();
   }
 }
 

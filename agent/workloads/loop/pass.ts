@@ -13,7 +13,7 @@ import type { EngineContainer } from "../../podman/port.ts";
 import { applyPlan } from "../act/apply_plan.ts";
 import { checkDependencies, CONTAINER_LOOK_MS, WORKLOAD_SETTLE_MS } from "../act/apply_steps.ts";
 import { listContainers } from "../observe/list_containers.ts";
-import { keptImages } from "../plan/deployment_record.ts";
+import { keptImages, namedVolumesOf } from "../plan/deployment_record.ts";
 import { planContainers } from "../plan/plan_containers.ts";
 import { type Observed, type PassPlan, planPass } from "../plan/plan_pass.ts";
 import { planRecords } from "../plan/plan_records.ts";
@@ -57,6 +57,7 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   const trials = new Map(changes.trials);
   const containers = await listContainers(parts, signal);
   if (containers === null) return null;
+  await parts.engine.checkouts.load([...changes.records.values()].flatMap(namedVolumesOf));
   // Listing the containers may have revealed new anonymous volumes. Their names are saved before any container is
   // removed, so that its replacement can still inherit them.
   const isSaved = await save();

@@ -166,6 +166,12 @@ export function withoutFormerSecrets(record: DeploymentRecord, deviceId: string)
   return defined({ ...record, previous: undefined, watch: undefined, takenBack: undefined });
 }
 
+/** The named volumes of the workload that a deployment has in service. */
+export function namedVolumesOf(record: DeploymentRecord | undefined): string[] {
+  const mounts = record?.current?.containers.flatMap(({ volumes = [] }) => volumes) ?? [];
+  return [...new Set(mounts.filter(({ type }) => type === "named").map(({ source }) => source))];
+}
+
 /** Identifies one run of a container. */
 export function runOf({ id, startedAtS }: EngineContainer): string {
   return `${id}@${startedAtS}`;

@@ -54,6 +54,8 @@ export interface SlotPlan {
   readonly wanted?: WorkloadContainer;
   /** The image that a restored container ran before. It is used instead of the tag, which may have moved. */
   readonly imageId?: string | undefined;
+  /** The container's checked-out volumes to which some container of its workload can write. */
+  readonly writableCheckouts?: readonly string[];
   readonly state: SlotState;
   readonly steps: readonly Step[];
   /** Set if the container is to start once its dependencies allow it, or is a job whose rerun has not ended. */
@@ -108,11 +110,16 @@ export function slotKey(deploymentId: string, container: string): string {
 export function slotOf(
   deviceId: string,
   { deploymentId, name: deployment }: DeploymentRecord,
-  { generation }: Workload,
+  { containers, generation }: Workload,
   wanted: WorkloadContainer,
-): { key: string; owner: Ownership; wanted: WorkloadContainer } {
+): Slot {
   const owner = { deviceId, deploymentId, deployment, container: wanted.name, generation, specs: specDigests(wanted) };
-  return { key: slotKey(deploymentId, wanted.name), owner, wanted };
+  const isWritten = (name: string) =>
+    containers.some(({ volumes = [] }) => volumes.some(({ readOnly, source }) => source === name && !readOnly));
+  const checkouts = (wanted.volumes ?? []).filter(({ checkout }) => checkout !== undefined);
+  const writableCheckouts = checkouts.map(({ source }) => source).filter(isWritten);
+  const slot = { key: slotKey(deploymentId, wanted.name), owner, wanted };
+  return writableCheckouts.length === 0 ? slot : { ...slot, writableCheckouts };
 }
 
 export function imageIdOf({ imageIds = {} }: Workload, { name }: WorkloadContainer): string | undefined {

@@ -24,8 +24,11 @@ import type { ContainerPlan, Problem } from "../plan/plan_containers.ts";
 import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "../plan/plan_slots.ts";
 
 /** A deployment status without the device ID and timestamps. */
-export interface DeploymentView
-  extends Pick<DeploymentStatus, "download" | "failedContainer" | "healthy" | "limitedBy" | "missed" | "serving"> {
+export interface DeploymentView extends
+  Pick<
+    DeploymentStatus,
+    "download" | "failedContainer" | "healthy" | "limitedBy" | "missed" | "moreSavedEdits" | "savedEdits" | "serving"
+  > {
   readonly deploymentId: string;
   readonly name?: string;
   readonly generation?: number;

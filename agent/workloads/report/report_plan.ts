@@ -4,6 +4,7 @@
  * @module
  */
 import { defined } from "../../../contracts/core/defined.ts";
+import type { ContainerEngine } from "../../podman/port.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import type { SlotAttempts } from "../act/slot_attempts.ts";
 import type { FetchedImages } from "../images/fetched_images.ts";
@@ -12,14 +13,17 @@ import type { Prefetch } from "../images/prefetch.ts";
 import type { PullReports } from "../images/pull_reports.ts";
 import type { ContainerSurvey } from "../observe/container_survey.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
+import { namedVolumesOf } from "../plan/deployment_record.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { viewsWithChanges } from "./change_views.ts";
 import type { Comebacks } from "./comebacks.ts";
 import { type DeploymentView, missedView, missingImages, type SlotFacts } from "./deployment_view.ts";
+import { savedEditFields } from "./saved_edits.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
 
 interface ReportParts {
+  readonly engine: Pick<ContainerEngine, "checkouts">;
   readonly survey: Pick<ContainerSurvey, "digestOf">;
   readonly restarts: Pick<RestartCounts, "excusedExitAtOf" | "isRecovering" | "recentOf" | "totalOf">;
   readonly upkeepAttempts: Pick<SlotAttempts, "failureOf" | "tried">;
@@ -43,7 +47,8 @@ export function report(plan: PassPlan, parts: ReportParts): void {
   const shown = comebacks.maskExpectedRestarts(views)
     .map((view) => trials.has(view.deploymentId) ? view : withMissedWindow(view, plan, parts))
     .map((view) => defined({ ...view, excusedExitAt: restarts.excusedExitAtOf(view.deploymentId) }))
-    .map((view) => withDownloads(view, plan, parts));
+    .map((view) => withDownloads(view, plan, parts))
+    .map((view) => withSavedEdits(view, parts));
   statuses.show(shown, plan.desired.whole);
 }
 
@@ -58,6 +63,12 @@ function servingFacts({ puller, pullReports, restarts, survey, upkeepAttempts }:
     pullOf: ({ wanted }) => wanted && pullReports.progressOf(wanted.image),
     digestOf: ({ id }) => survey.digestOf(id),
   };
+}
+
+function withSavedEdits(view: DeploymentView, { changes, engine }: ReportParts): DeploymentView {
+  const volumes = namedVolumesOf(changes.records.get(view.deploymentId));
+  const edits = volumes.flatMap((volume) => engine.checkouts.savedEdits(volume, view.deploymentId));
+  return { ...view, ...savedEditFields(edits) };
 }
 
 function withMissedWindow(view: DeploymentView, plan: PassPlan, { changes }: ReportParts): DeploymentView {

@@ -1,0 +1,182 @@
+/**
+ * Plans the operations of a checkout, in an order that survives a power cut anywhere. This module does no I/O.
+ *
+ * 1. The new files are staged. Only this needs much space, and a return to earlier files does not need it at all.
+ * 2. The record announces the steps.
+ * 3. Renames clear the changed paths.
+ * 4. Renames fill them.
+ * 5. The record says that the steps are done.
+ * 6. Expired copies are deleted.
+ *
+ * Each rename leaves evidence: its source is gone, and its destination exists. `afterInterruption()` reads from that
+ * how far each step has come.
+ *
+ * @module
+ */
+import { parentsOf } from "../../../contracts/containers/container_formats.ts";
+import { FILE_MODE_DEFAULT } from "../../../contracts/containers/container_settings.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { bytesOf, type ContainerFile } from "../../../lib/packed_files.ts";
+import type { CheckoutRequest } from "../port.ts";
+import { afterCompletion } from "./history.ts";
+import { planSteps } from "./plan_steps.ts";
+import {
+  type CheckoutRecord,
+  idOf,
+  inData,
+  inStaging,
+  ORIGINALS,
+  ROOT_OWNER,
+  STAGING,
+  type Step,
+  type Tree,
+} from "./record.ts";
+import type { Location, Operation, Survey } from "./storage.ts";
+
+/** A request with its files unpacked. */
+export interface Goal extends CheckoutRequest {
+  readonly files: readonly ContainerFile[];
+  readonly tree: Tree;
+}
+
+function declaredOwnerOf({ volume: { gid, uid } }: CheckoutRequest): string | undefined {
+  return (uid ?? gid) === undefined ? undefined : `${uid ?? 0}:${gid ?? 0}`;
+}
+
+/** Whether the volume gets its owner from the image of the container that asks. */
+export function needsImageOwner({ lacksOwner }: CheckoutRecord, goal: CheckoutRequest): boolean {
+  const { checkout, readOnly } = goal.volume;
+  return lacksOwner && checkout !== undefined && !readOnly && declaredOwnerOf(goal) === undefined;
+}
+
+/** Whether a checkout would change nothing. */
+export function isReached(record: CheckoutRecord | undefined, goal: Goal): boolean {
+  const isOurs = record?.deploymentId === goal.deploymentId;
+  const hasTree = isOurs && record.pending === undefined && idOf(record.tree) === idOf(goal.tree);
+  // A deployment that drops its checkout takes its files out again. Others may mount the volume as it is.
+  if (goal.volume.checkout === undefined) return !isOurs || hasTree;
+  return hasTree && record.declaredOwner === declaredOwnerOf(goal) && !needsImageOwner(record, goal);
+}
+
+interface Observed {
+  /** A survey of `locationsToSurvey()`. */
+  readonly survey: Survey;
+  /** Set if {@link needsImageOwner}. */
+  readonly imageOwner: string | undefined;
+  readonly now: string;
+}
+
+/** @param record The volume's record, without a pending checkout */
+export function planCheckout(record: CheckoutRecord, goal: Goal, { imageOwner, now, survey }: Observed): Operation[] {
+  const { deploymentId } = goal;
+  const declaredOwner = declaredOwnerOf(goal);
+  const chosenOwner = declaredOwner ?? imageOwner;
+  const owner = chosenOwner ?? survey.found.get("data")?.owner ?? ROOT_OWNER;
+  const number = Math.max(record.lastNumber, survey.lastNumber) + 1;
+  const steps = planSteps(record, goal.tree, survey, number, goal.isWritable);
+  const isRejected = !goal.replacesProven && !record.isRestored && record.deploymentId === deploymentId;
+  const generation = { number, from: idOf(record.tree), to: idOf(goal.tree), at: now, isRejected, entries: [] };
+  const during: CheckoutRecord = {
+    ...record,
+    deploymentId,
+    owners: [...new Set([...record.owners, owner])],
+    lastNumber: steps.length === 0 ? record.lastNumber : number,
+    expired: [],
+    pending: { generation, steps },
+  };
+  const lacksOwner = record.lacksOwner && chosenOwner === undefined;
+  const after = { ...defined({ ...afterCompletion(during), declaredOwner }), owners: [owner], lacksOwner };
+  // A volume with data keeps the owner of its root. `PodmanVolumes` changes that one, and can change it back.
+  const root: Location[] = record.lacksOwner && !lacksOwner ? ["data"] : [];
+  const owned = [...root, ...formerlyOwned(record, goal.tree, steps, survey, owner)];
+  return [
+    ...deletions(record.expired),
+    ...staging(goal.files, steps, owner),
+    recording(during),
+    ...owned.map((at): Operation => ({ kind: "chown", at, owner })),
+    ...clearing(steps),
+    { kind: "sync" },
+    ...filling(steps, owner),
+    ...emptiedFolders(steps).map((at): Operation => ({ kind: "remove-if-empty", at })),
+    recording(after),
+    ...deletions(after.expired),
+  ];
+}
+
+export function recording(record: CheckoutRecord): Operation {
+  return { kind: "record", text: JSON.stringify(record) };
+}
+
+function staging(files: readonly ContainerFile[], steps: readonly Step[], owner: string): Operation[] {
+  const sources = new Set(steps.map(({ fillsFrom }) => fillsFrom));
+  const writes = files.filter(({ target }) => sources.has(inStaging(target))).map((file): Operation => {
+    const { mode = FILE_MODE_DEFAULT, target } = file;
+    return { kind: "write", at: inStaging(target), bytes: bytesOf(file), mode, owner };
+  });
+  return [{ kind: "remove", at: STAGING }, ...making([STAGING, ORIGINALS], ROOT_OWNER), ...writes];
+}
+
+function clearing(steps: readonly Step[]): Operation[] {
+  const moves = firstOfEach(steps, ({ clearsTo }) => clearsTo);
+  return [
+    ...making(foldersOf([...moves.keys()]), ROOT_OWNER),
+    ...[...moves].map(([to, path]): Operation => ({ kind: "move", at: inData(path), to })),
+  ];
+}
+
+function filling(steps: readonly Step[], owner: string): Operation[] {
+  const moves = firstOfEach(steps, ({ fillsFrom }) => fillsFrom);
+  return [
+    ...making(foldersOf([...moves.values()].map(inData)), owner),
+    ...[...moves].map(([at, path]): Operation => ({ kind: "move", at, to: inData(path) })),
+  ];
+}
+
+/** Maps each location to the path of the first step that has it. Later steps only go along with that one. */
+function firstOfEach(steps: readonly Step[], locationOf: (step: Step) => Location | undefined): Map<Location, string> {
+  const paths = new Map<Location, string>();
+  for (const step of steps) {
+    const location = locationOf(step);
+    if (location !== undefined && !paths.has(location)) paths.set(location, step.entry.path);
+  }
+  return paths;
+}
+
+/** The shipped files and their folders that follow the volume to a new owner. Restored files do too. */
+function formerlyOwned(
+  { owners }: CheckoutRecord,
+  tree: Tree,
+  steps: readonly Step[],
+  { found }: Survey,
+  owner: string,
+): Location[] {
+  const changing = new Set(steps.map(({ entry }) => inData(entry.path)));
+  const files = Object.keys(tree).map(inData);
+  const staying = [...foldersOf(files), ...files].filter((at) => !changing.has(at));
+  const restored = steps.flatMap(({ fillsFrom, version }) => version === undefined ? [] : fillsFrom ?? []);
+  const formerOwners = owners.filter((former) => former !== owner);
+  return [...staying, ...restored].filter((at) => formerOwners.includes(found.get(at)?.owner ?? ""));
+}
+
+/** The folders from which the checkout has taken a file, deepest first. */
+function emptiedFolders(steps: readonly Step[]): Location[] {
+  const removed = steps.filter(({ entry, fillsFrom }) => entry.kind !== "absent" && fillsFrom === undefined);
+  return foldersOf(removed.map(({ entry }) => inData(entry.path))).reverse();
+}
+
+function deletions(copies: readonly Location[]): Operation[] {
+  return [
+    ...copies.map((at): Operation => ({ kind: "remove", at })),
+    ...foldersOf(copies).reverse().map((at): Operation => ({ kind: "remove-if-empty", at })),
+  ];
+}
+
+export function making(folders: readonly Location[], owner: string): Operation[] {
+  return folders.map((at) => ({ kind: "make-folder", at, owner }));
+}
+
+/** The folders between the areas' roots and these locations, each before those inside it. */
+export function foldersOf(locations: readonly Location[]): Location[] {
+  const folders = locations.flatMap(parentsOf).filter((parent) => parent.includes("/"));
+  return [...new Set(folders as Location[])].sort();
+}

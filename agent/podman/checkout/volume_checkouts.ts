@@ -1,0 +1,112 @@
+/**
+ * Brings volumes to the files of their `checkout`: reads the record, surveys the volume, and executes the plan.
+ * `docs/design/containers.md` explains the design.
+ *
+ * @module
+ */
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import { Mutex } from "../../../lib/mutex.ts";
+import { checkoutFilesOf } from "../../../lib/packed_files.ts";
+import { engineError, ignoreRefusal } from "../engine_error.ts";
+import type { CheckoutRequest, Checkouts, SavedEdit } from "../port.ts";
+import { afterInterruption, evidenceOf, savedEditsOf } from "./history.ts";
+import { foldersOf, type Goal, isReached, making, needsImageOwner, planCheckout, recording } from "./plan_checkout.ts";
+import { locationsToSurvey } from "./plan_steps.ts";
+import { type CheckoutRecord, firstRecord, inData, parseRecord, ROOT_OWNER, treeOf } from "./record.ts";
+import type { CheckoutStorage, Operation } from "./storage.ts";
+
+export class VolumeCheckouts implements Checkouts {
+  readonly #storage: CheckoutStorage;
+  readonly #clock: Pick<Clock, "nowMs">;
+  /** A rollback runs beside the workload loop, and both check out. */
+  readonly #mutex = new Mutex();
+  /** The record of each volume, as it was last read. */
+  readonly #records = new Map<string, CheckoutRecord | undefined>();
+
+  constructor(storage: CheckoutStorage, clock: Pick<Clock, "nowMs">) {
+    this.#storage = storage;
+    this.#clock = clock;
+  }
+
+  async apply(request: CheckoutRequest): Promise<void> {
+    const { checkout, source } = request.volume;
+    const files = checkoutFilesOf(checkout ?? {});
+    const goal = { ...request, files, tree: treeOf(files) };
+    await this.#mutex.runExclusive(async () => {
+      const record = await this.#read(source).catch((error) => {
+        // Most volumes have never had a checkout, and must not depend on one.
+        if (checkout !== undefined) throw error;
+        return void ignoreRefusal(error);
+      });
+      if (!isReached(record, goal)) await this.#storage.withRoom(() => this.#reach(goal));
+      await this.#makeMountPoints(request);
+    });
+  }
+
+  async #reach(goal: Goal): Promise<void> {
+    const { deploymentId, tree, volume: { source } } = goal;
+    const stored = await this.#read(source);
+    const holder = stored?.deploymentId ?? deploymentId;
+    if (holder !== deploymentId && await this.#storage.isHeldBy(source, holder)) {
+      throw engineError(
+        "E_ENGINE_REFUSED",
+        `Cannot check out ${source}: another deployment has a checkout of that volume; rename the volume`,
+      );
+    }
+    const settled = stored?.pending === undefined ? stored : await this.#settle(source, stored);
+    const survey = await this.#storage.survey(source, locationsToSurvey(settled, tree));
+    const record = settled ?? firstRecord(deploymentId, survey.found.get("data"));
+    const imageOwner = needsImageOwner(record, goal) ? await this.#storage.imageOwner(goal) : undefined;
+    const now = new Date(this.#clock.nowMs()).toISOString();
+    await this.#storage.execute(source, planCheckout(record, goal, { survey, imageOwner, now }));
+    await this.#read(source);
+  }
+
+  /** Records how far an interrupted checkout has come. The next one destroys the evidence when it stages its files. */
+  async #settle(volume: string, record: CheckoutRecord): Promise<CheckoutRecord> {
+    const settled = afterInterruption(record, await this.#storage.survey(volume, evidenceOf(record)));
+    await this.#storage.execute(volume, [recording(settled)]);
+    return settled;
+  }
+
+  /** A refusal is ignored, because the mount points usually exist, and the container's start tells if they do not. */
+  async #makeMountPoints({ mountPoints, volume }: CheckoutRequest): Promise<void> {
+    if (mountPoints.length === 0) return;
+    const operations = mountPoints.flatMap(({ isFolder, path }): Operation[] => {
+      const at = inData(path);
+      const point: Operation[] = isFolder ? making([at], ROOT_OWNER) : [{ kind: "make-file", at }];
+      return [...making(foldersOf([at]), ROOT_OWNER), ...point];
+    });
+    await this.#storage.withRoom(() => this.#storage.execute(volume.source, operations)).catch(ignoreRefusal);
+  }
+
+  async load(volumes: readonly string[]): Promise<void> {
+    for (const volume of volumes.filter((one) => !this.#records.has(one))) {
+      try {
+        await this.#mutex.runExclusive(() => this.#read(volume));
+      } catch (error) {
+        // The next call tries again.
+        if (!isFleetError(error)) throw error;
+      }
+    }
+  }
+
+  savedEdits(volume: string, deploymentId: string): SavedEdit[] {
+    const record = this.#records.get(volume);
+    return record?.deploymentId === deploymentId ? savedEditsOf(volume, record) : [];
+  }
+
+  /** The paths in a volume that hold shipped files, or are about to. */
+  async shippedPaths(volume: string): Promise<Set<string>> {
+    const record = parseRecord(await this.#storage.readRecord(volume));
+    const arriving = record?.pending?.steps.map(({ entry }) => entry.path) ?? [];
+    return new Set([...Object.keys(record?.tree ?? {}), ...arriving]);
+  }
+
+  async #read(volume: string): Promise<CheckoutRecord | undefined> {
+    const record = parseRecord(await this.#storage.readRecord(volume));
+    this.#records.set(volume, record);
+    return record;
+  }
+}
