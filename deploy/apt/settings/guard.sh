@@ -90,6 +90,7 @@ before_unpack() {
 # dpkg has put back the files of the version before, so that version's verdict must return too.
 after_aborted_unpack() {
   lock_and_read
+  return_own_folders
   restore_set aborted
   discard_set aborted
 }

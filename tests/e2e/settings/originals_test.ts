@@ -77,6 +77,37 @@ test("of the files of a package that saved no originals, those stay that the sys
   assertEquals(await Deno.readLink(`${space.folder}/device/lib`), "usr/lib");
 });
 
+const REMOVALS: Record<string, (space: Workspace) => Promise<unknown>> = {
+  "leave the settings": (space) => space.install(),
+  "are removed with the package": (space) => space.dpkg("--remove", "harmony-fleet-settings"),
+  "leave in a version that is undone, and again in the next": async (space) => {
+    await space.installInTask();
+    await space.boot({ isEmergency: true });
+    assertEquals(space.read("device/data/app/app.conf"), "shipped");
+    await space.install();
+  },
+};
+for (const [title, remove] of Object.entries(REMOVALS)) {
+  test(`a device keeps its links to folders and its own empty folders when their files ${title}`, async (space) => {
+    space.write({ "device/data/app/app.conf": "own" });
+    for (const path of ["opt", "srv/drop", "data/app/spool"]) {
+      Deno.mkdirSync(`${space.folder}/device/${path}`, { recursive: true, mode: 0o750 });
+    }
+    Deno.symlinkSync("../data/app", `${space.folder}/device/opt/app`);
+    ship(space, "shipped", "opt/app/app.conf", "opt/app/spool/added", "srv/drop/added", "var/new/added");
+    await space.install();
+    space.remove("settings/files");
+    await remove(space);
+    assertEquals(Deno.readLinkSync(`${space.folder}/device/opt/app`), "../data/app");
+    assertEquals(space.read("device/data/app/app.conf"), "own");
+    assertEquals(["srv/drop", "data/app/spool"].map((path) => space.mode(`device/${path}`)), ["750", "750"]);
+    assertEquals(
+      ["srv/drop/added", "data/app/spool/added", "var/new/added"].filter((path) => space.has(`device/${path}`)),
+      [],
+    );
+  });
+}
+
 test("an apt source that returns follows the move to Debian 13", async (space) => {
   ship(space, DEBIAN_12.replace("mirror", "other"), "etc/apt/sources.list");
   space.write({ "settings/debian-13-devices": "till-1" });

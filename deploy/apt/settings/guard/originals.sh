@@ -58,12 +58,45 @@ keep_needed_files() {
 
 # Saves the device's own files among those that are about to be overwritten or deleted.
 save_originals() {
+  save_own_folders
   files_known_to_dpkg | cat - "$root$SHIPPED" >"$work/endangered"
   save_files originals "$work/endangered"
   keep_needed_files
 }
 
+# With the last of the package's files in a folder, dpkg deletes that folder if it is empty, and a link to a folder in any
+# case. The set "folders" keeps those that dpkg cannot have made, as an empty tree without an index.
+save_own_folders() {
+  open_set folders
+  real_root=$(realpath -- "$root/")
+  paths_of originals | cat - "$root$SHIPPED" >"$work/ours"
+  query_dpkg --listfiles "$NAME" | grep '^/..' | without "$work/ours" | while IFS= read -r path; do
+    [ -d "$root$path" ] || continue
+    # The copy of a path must not lie below the copy of a link.
+    real_path=$(realpath -- "$root${path%/*}/")
+    real_path=${real_path%/}/${path##*/}
+    case $real_path in "${real_root%/}"/*) path=${real_path#"${real_root%/}"} ;; *) continue ;; esac
+    if [ -L "$real_path" ]; then
+      save_file folders "$path"
+    elif [ "$(stat -c %u:%g:%a -- "$real_path")" != "$(id -u):$(id -g):755" ]; then
+      make_folder "$root$GUARD/folders/files$path" "$real_path"
+    fi
+  done
+}
+
+return_own_folders() {
+  copies=$root$GUARD/folders/files
+  [ -d "$copies" ] || return 0
+  find "$copies" -mindepth 1 ! -name '*.dpkg-new' -printf '/%P\n' | while IFS= read -r path; do
+    [ ! -e "$root$path" ] && [ ! -L "$root$path" ] || continue
+    if [ -L "$copies$path" ]; then put_file_like "$copies$path" "$root$path"; else make_folder "$root$path" "$copies$path"; fi ||
+      warn "cannot put back $path"
+  done
+  discard_set folders
+}
+
 return_originals() {
+  return_own_folders
   paths_of originals | without "$root$SHIPPED" >"$work/left"
   [ -s "$work/left" ] || return 0
   if [ -e "$root$MOVE_MARK" ] || has_left_debian_12; then move_sources_to_debian_13 originals; fi

@@ -72,6 +72,7 @@ switch_to_good() {
   [ "$attempt_code" = 0 ] || delete_file "$root$GUARD/good/files$SUPPORT_FILE" || :
   never_fail keep_emptied_keys
   never_fail keep_debian_13
+  never_fail return_own_folders
   restore_set good
 }
 
