@@ -10,6 +10,9 @@ USAGE='usage: build-settings.sh SETTINGS-FOLDER REPOSITORY-FOLDER'
 # Podman 5 needs these packages, but Debian only recommends them. The alternative spares older systems, which lack passt.
 DEBIAN_13_DEPENDS='passt | base-files (<< 12.4), nftables'
 CERTIFICATES=usr/local/share/ca-certificates
+CONTROL_FIELDS='Package|Architecture|Version|Maintainer|Description|(Pre-)?Depends|Recommends|Suggests|Enhances|Breaks|Conflicts'
+CONTROL_FIELDS="$CONTROL_FIELDS|Replaces|Provides|Section|Priority|Essential|Protected|Homepage|Bugs|Origin|Source|Multi-Arch"
+CONTROL_FIELDS="$CONTROL_FIELDS|Installed-Size|Built-Using|Tag|X[A-Z]*-.*"
 
 warn() { printf 'build-settings.sh: %s\n' "$*" >&2; }
 
@@ -67,6 +70,7 @@ required_mode() {
 set_modes() {
   find "$tree" -type d -exec chmod 00755 {} +
   find "$tree" -type f -printf '%m %P\n' | while read -r mode name; do
+    case $name in etc/sudoers.d/*[.~]*) warn "warning: sudo ignores $folder/files/$name, because its name has a . or a ~" ;; esac
     required=$(required_mode "$name")
     if [ -n "$required" ]; then
       chmod "$required" "$tree/$name"
@@ -160,12 +164,20 @@ add_control() {
   control=$tree/DEBIAN/control
   printf 'Package: %s\nArchitecture: all\n' "$NAME" >"$control"
   lines_of control >>"$control"
+  check_fields
   # An empty field is dropped, so that more packages can be put in front of those that are there.
   sed -Ezi 's/\nDepends:[[:blank:]]*\n([^[:blank:]]|$)/\n\1/I' "$control"
   # Devices install only a higher version, and the time always rises.
   grep -qi '^Version:' "$control" || date -u '+Version: %Y%m%d.%H%M%S' >>"$control"
   [ ! -d "$tree/$CERTIFICATES" ] || add_dependencies ca-certificates
   [ ! -s "$library/debian-13-devices" ] || add_dependencies "$DEBIAN_13_DEPENDS"
+}
+
+# dpkg accepts any field, so a mistyped "Depends" would silently install nothing.
+check_fields() {
+  sed -n 's/^\([^[:blank:]:]*\):.*/\1/p' "$control" | grep -Eivx "$CONTROL_FIELDS" | while IFS= read -r field; do
+    warn "warning: $folder/control has the field $field, which apt does not know"
+  done
 }
 
 add_dependencies() {

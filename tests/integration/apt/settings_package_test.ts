@@ -191,6 +191,18 @@ test("the build refuses a mistake in one line, and publishes nothing", async (sp
   }
 });
 
+test("the build warns about a mistyped field and a name that sudo ignores", async (space) => {
+  space.write({
+    "settings/control": `${space.read("settings/control")}Depend: curl\nX-Team: tills\n`,
+    "settings/files/etc/sudoers.d/tills.conf": "",
+  });
+  const { code, err } = await space.build();
+  assertEquals([code, err.trim().split("\n")], [0, [
+    "build-settings.sh: warning: sudo ignores settings/files/etc/sudoers.d/tills.conf, because its name has a . or a ~",
+    "build-settings.sh: warning: settings/control has the field Depend, which apt does not know",
+  ]]);
+});
+
 test("the build refuses a version that is not higher than every published one", async (space) => {
   space.write({ "settings/control": "Version: 7" });
   assertEquals((await space.build()).out, "apt/harmony-fleet-settings_7_all.deb\n");
