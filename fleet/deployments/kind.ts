@@ -350,7 +350,9 @@ export function deploymentStatusColumns<T extends DeploymentOnDevice>(
       title: "REASON",
       cuttable: true,
       cell: ({ status }) =>
-        status.kind === "value" ? reasonText(status.value) ?? downloadText(status.value) : undefined,
+        status.kind === "value"
+          ? reasonText(status.value) ?? downloadText(status.value) ?? savedEditsText(status.value)
+          : undefined,
     },
     { title: "SINCE", optional: 2, cell: ({ status }) => ageOf(reportedValue(status)?.since, nowMs) },
     {
@@ -365,6 +367,10 @@ export function deploymentStatusColumns<T extends DeploymentOnDevice>(
       cell: ({ status }) => status.kind === "unreadable" ? status.problem : problemIn(reportedValue(status)),
     },
   ];
+}
+
+function savedEditsText({ moreSavedEdits = 0, savedEdits = [] }: DeploymentStatus): string | undefined {
+  return savedEdits.length === 0 ? undefined : counted(savedEdits.length + moreSavedEdits, "saved edit");
 }
 
 function problemIn(report: DeploymentStatus | undefined): string | undefined {

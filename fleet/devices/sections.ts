@@ -27,6 +27,7 @@ import {
 } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
 import { logsAction } from "../display/suggestions.ts";
+import { savedEditsSection } from "./saved_edits.ts";
 import {
   type DeploymentOnDevice,
   type Listing,
@@ -62,6 +63,7 @@ export interface DeviceDetails {
 export function deviceSections(details: DeviceDetails): Block[] {
   return [
     section("Deployments", deploymentsBlock(details)),
+    ...savedEditsOf(details),
     section("Upgrade", ...agentUpgradeBlocks(details)),
     section("System upgrade", ...systemUpgradeBlocks(details)),
     section("Reboots", rebootsBlock(details)),
@@ -203,6 +205,11 @@ function packagesText({ installed, kept, removed, upgraded }: SystemUpgradeSumma
 function kernelText({ kernelAfter, kernelBefore }: SystemUpgradeSummary = {}): string | undefined {
   if (kernelBefore === undefined || kernelAfter === undefined) return kernelAfter ?? kernelBefore;
   return kernelBefore === kernelAfter ? `${kernelAfter} (unchanged)` : `${kernelBefore} -> ${kernelAfter}`;
+}
+
+function savedEditsOf({ deployments, device, nowMs, placed }: DeviceDetails): Block[] {
+  const statuses = deployments.found.flatMap(({ status }) => reportedValue(status) ?? []);
+  return savedEditsSection(device.metadata.name, statuses, placed, nowMs);
 }
 
 function deploymentsBlock({ deployments: { found, problem }, nowMs }: DeviceDetails): Block {
