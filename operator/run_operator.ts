@@ -9,6 +9,7 @@ import { errorText, isFleetError } from "../contracts/core/errors.ts";
 import {
   CHANGE_WINDOW_V1,
   EMPTY_GROUP_DELAY_V1,
+  ENTRY_SCHEMA_V6,
   OPERATOR_INFO_KEY,
   type OperatorInfo,
 } from "../contracts/resources/operator_info.ts";
@@ -278,7 +279,7 @@ async function followJoins(joins: Joins, alarms: AlarmContext, signal: AbortSign
  */
 async function recordVersion(bus: Bus, groupSource: string): Promise<void> {
   const bucket = await bus.bucket(BUCKETS.resources);
-  const capabilities = [REBOOT_V1, CHANGE_WINDOW_V1, EMPTY_GROUP_DELAY_V1];
+  const capabilities = [REBOOT_V1, CHANGE_WINDOW_V1, EMPTY_GROUP_DELAY_V1, ENTRY_SCHEMA_V6];
   const info: OperatorInfo = { version: BUILD_VERSION, form: BUILD_FORM, capabilities, groupSource };
   const text = JSON.stringify(info);
   const stored = await bucket.get(OPERATOR_INFO_KEY);

@@ -27,3 +27,6 @@ export const CHANGE_WINDOW_V1 = "ChangeWindowV1";
  * to the deployment.
  */
 export const EMPTY_GROUP_DELAY_V1 = "EmptyGroupDelayV1";
+
+/** The capability of an operator that hands a container's `init` and a volume's `checkout` to devices. */
+export const ENTRY_SCHEMA_V6 = "EntrySchemaV6";

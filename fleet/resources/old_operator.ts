@@ -1,12 +1,13 @@
 /**
  * Warns when the running operator program is too old for a feature. Old versions cannot decode reboot tasks, and they
- * ignore change windows. No resource's status shows this, so the check reads the list of features that the operator
- * publishes.
+ * ignore change windows and newer fields of a container. No resource's status shows this, so the check reads the list of
+ * features that the operator publishes.
  *
  * @module
  */
+import { entrySchemaOf } from "../../contracts/deployments/entry_schema.ts";
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
-import { CHANGE_WINDOW_V1 } from "../../contracts/resources/operator_info.ts";
+import { CHANGE_WINDOW_V1, ENTRY_SCHEMA_V6 } from "../../contracts/resources/operator_info.ts";
 import { REBOOT_V1 } from "../../contracts/updater/reboot.ts";
 import type { TaskRun, TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
@@ -46,6 +47,25 @@ export async function windowWarning(
     ? "the operator's version is unknown; if it is too old for change windows, it"
     : "fleet-operator is too old for change windows, so it";
   return `${problem} ignores spec.window and changes devices at any hour; ${UPGRADE_OPERATOR}`;
+}
+
+/**
+ * Says why the operator might hand a workload to devices without some of its fields, and then call it ready.
+ *
+ * @returns undefined if it would not. `isCertain` is false if the operator's version is unknown
+ */
+export async function droppedFieldsProblem(
+  { podmanV0 }: FleetDeploymentSpec,
+  fleet: Operator,
+): Promise<{ text: string; isCertain: boolean } | undefined> {
+  if (entrySchemaOf(podmanV0) < 6) return undefined;
+  const hasFields = await hasOperatorCapability(fleet, ENTRY_SCHEMA_V6);
+  if (hasFields) return undefined;
+  const isCertain = hasFields === false;
+  const problem = isCertain
+    ? "fleet-operator is too old for init and checkout, so it would run"
+    : "the operator's version is unknown; if it is too old for init and checkout, it runs";
+  return { text: `${problem} the containers without them; ${UPGRADE_OPERATOR}`, isCertain };
 }
 
 /** Whether a resource is a reboot task, or a schedule of reboots, that the operator has not processed yet. */

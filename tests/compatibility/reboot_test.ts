@@ -42,6 +42,7 @@ testWithRelease("today's device reboots and stays unpatched, and earlier program
     "RebootV1",
     "ChangeWindowV1",
     "EmptyGroupDelayV1",
+    "EntrySchemaV6",
   ]);
 
   const task = (await mixed.run("device", "reboot", "today")).split(" ")[0] ?? "";

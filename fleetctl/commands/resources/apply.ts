@@ -12,6 +12,7 @@ import { waitingText } from "../../../fleet/display/waiting_text.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { isStaged, STAGED } from "../../../fleet/kinds/staged.ts";
 import type { UnreadableResource } from "../../../fleet/ports/resource_store.ts";
+import { droppedFieldsProblem } from "../../../fleet/resources/old_operator.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { getOrSalvage } from "../../../fleet/stores/unreadable.ts";
 import { DEVICE_HOLD_MAX_S } from "../../../lib/device_hold_options.ts";
@@ -23,6 +24,7 @@ import { confirmTasks, readFleet, warnOfGroupSource, warnOfOldOperator } from ".
 import { groupsOf, misspelledGroups, misspelledLabels } from "../../changes/misspelled_groups.ts";
 import {
   type ApplyResult,
+  conflictError,
   type FleetState,
   inWriteOrder,
   mustFollow,
@@ -127,6 +129,7 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
   const storeId = context.fleet.store.id;
   if (storeId.kind === "kubernetes") requireNamespace(request.inputs, storeId.namespace);
   await refuseLongDeviceHolds(request.inputs, context);
+  await refuseDroppedFields(request.inputs, context);
   const deployments = request.inputs.flatMap((input) => input.kind === "FleetDeployment" ? [input.spec] : []);
   await warnOfOldOperator({ deployments, runs: request.inputs.flatMap(runSpecsOf) }, context);
   if (request.dryRun) await printPreview(request, context);
@@ -165,6 +168,23 @@ async function refuseLongDeviceHolds(inputs: readonly ManifestInput[], { fleet }
     if (sameJson((await getOrSalvage(fleet.store, kind, name))?.spec.hold, spec.hold)) continue;
     const problem = `spec.hold.until: must be within ${DEVICE_HOLD_MAX_S / 86_400} days`;
     throw new FleetError(`Cannot apply ${qualifiedName(kind, name)}: ${problem}`, { code: "E_MANIFEST" });
+  }
+}
+
+/**
+ * Refuses a workload that the running operator would strip of fields. Only warns if the operator is unknown, because it
+ * may not have started yet.
+ *
+ * @throws {FleetError} `E_CONFLICT`
+ */
+async function refuseDroppedFields(
+  inputs: readonly ManifestInput[],
+  { fleet, terminal }: CommandContext,
+): Promise<void> {
+  for (const { kind, name, spec } of inputs) {
+    const problem = kind === "FleetDeployment" ? await droppedFieldsProblem(spec, fleet) : undefined;
+    if (problem?.isCertain) throw conflictError("apply", kind, name, problem.text);
+    if (problem !== undefined) return await note(terminal, `warning: ${problem.text}`);
   }
 }
 
