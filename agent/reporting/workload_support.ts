@@ -10,7 +10,11 @@ import { ALLOWED_DEVICES_MAX, allowedDevice } from "../../contracts/containers/c
 import { defined } from "../../contracts/core/defined.ts";
 import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/deployments/entry_schema.ts";
 import type { WorkloadSupport } from "../../contracts/devices/device.ts";
-import { FEATURE_MEMORY_LIMIT, FEATURE_SHARED_NETWORK } from "../../contracts/deployments/device_fitness.ts";
+import {
+  FEATURE_INIT,
+  FEATURE_MEMORY_LIMIT,
+  FEATURE_SHARED_NETWORK,
+} from "../../contracts/deployments/device_fitness.ts";
 import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { AgentConfig } from "../config.ts";
 import type { ContainerEngine } from "../podman/port.ts";
@@ -99,20 +103,28 @@ export class SupportProbe {
   }
 
   #missingPackages(): string[] {
-    const has = (name: string) => PROGRAM_FOLDERS.some((folder) => existsSync(`${this.#config.root}${folder}/${name}`));
-    const dns = has("aardvark-dns") || has("dnsname") ? [] : ["aardvark-dns"];
+    const dns = this.#has("aardvark-dns") || this.#has("dnsname") ? [] : ["aardvark-dns"];
     if (this.#podmanVersion === undefined) return dns;
     // Debian's Podman 4 uses iptables and its Podman 5 nftables. Neither falls back to the other.
     const [program, firewall] = Number.parseInt(this.#podmanVersion) < 5
       ? ["iptables", "iptables"]
       : ["nft", "nftables"];
-    return has(program) ? dns : [...dns, firewall];
+    return this.#has(program) ? dns : [...dns, firewall];
   }
 
   #missingFeatures(): string[] {
     // Podman 3 rejects the option that isolates a network.
     const isOld = this.#podmanVersion !== undefined && Number.parseInt(this.#podmanVersion) < 4;
-    return [...this.#lacksMemoryController ? [FEATURE_MEMORY_LIMIT] : [], ...isOld ? [FEATURE_SHARED_NETWORK] : []];
+    return [
+      // catatonit is not listed as a missing package, because that would block every container with a shared network.
+      ...this.#has("catatonit") ? [] : [FEATURE_INIT],
+      ...this.#lacksMemoryController ? [FEATURE_MEMORY_LIMIT] : [],
+      ...isOld ? [FEATURE_SHARED_NETWORK] : [],
+    ];
+  }
+
+  #has(program: string): boolean {
+    return PROGRAM_FOLDERS.some((folder) => existsSync(`${this.#config.root}${folder}/${program}`));
   }
 
   /**

@@ -23,9 +23,15 @@ Deno.test("the agent reports grants, the lowest port and missing packages as the
   const [old, base] = [probe("4.3.1"), { enabled: true, schema: DESIRED_ENTRY_SCHEMA_NEWEST, windows: true }];
   assertEquals((await probe("5.4.2").read()).missingPackages, ["aardvark-dns", "nftables"]);
   await write("/usr/sbin/nft");
-  assertEquals(await old.read(), { ...base, lowestPort: 1_024, missingPackages: ["aardvark-dns", "iptables"] });
+  assertEquals(await old.read(), {
+    ...base,
+    lowestPort: 1_024,
+    missingPackages: ["aardvark-dns", "iptables"],
+    missingFeatures: ["init"],
+  });
 
   limit = 53;
+  await write("/usr/libexec/podman/catatonit");
   await write("/usr/lib/podman/aardvark-dns");
   await write("/etc/harmony-fleet/allowed-devices", "\uFEFF/dev/ttyS*\r\n/etc\r\n");
   const granted = { ...base, allowedDevices: ["/dev/ttyS*"] };
@@ -65,7 +71,9 @@ Deno.test("a slow Podman is asked for its version once, and its late answer is u
 });
 
 Deno.test("the agent reports what Podman 3 and a kernel without the memory controller lack, once Podman answers", async () => {
-  const config = agentConfig({ deviceId: "d", nats: { servers: ["nats://n"] }, podman: { enabled: true } }, "");
+  const root = await Deno.makeTempDir();
+  await using _ = { [Symbol.asyncDispose]: () => Deno.remove(root) };
+  const config = agentConfig({ deviceId: "d", nats: { servers: ["nats://n"] }, root, podman: { enabled: true } }, "");
   let asked = 0;
   const lacksMemoryController = () => ++asked === 1 ? Promise.reject(new Error("away")) : Promise.resolve(true);
   const probe = new SupportProbe(
@@ -73,8 +81,8 @@ Deno.test("the agent reports what Podman 3 and a kernel without the memory contr
     { version: () => Promise.resolve("3.4.4"), lacksMemoryController },
     () => false,
   );
-  assertEquals((await probe.read()).missingFeatures, ["sharedNetwork"]);
-  assertEquals((await probe.read()).missingFeatures, ["limits.memoryMiB", "sharedNetwork"]);
+  assertEquals((await probe.read()).missingFeatures, ["init", "sharedNetwork"]);
+  assertEquals((await probe.read()).missingFeatures, ["init", "limits.memoryMiB", "sharedNetwork"]);
   await probe.read();
   assertEquals(asked, 2);
 });

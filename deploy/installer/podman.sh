@@ -8,6 +8,7 @@ install_podman_packages() {
   has podman || note_missing_package podman
   has newuidmap || note_missing_package uidmap
   [ -e "$root/usr/lib/systemd/user/dbus.socket" ] || note_missing_package dbus-user-session
+  has_helper catatonit || note_missing_package catatonit
   install_missing_packages
   [ "$dry" = yes ] || has podman || die 'cannot set up --podman: Podman is missing; repair apt, and run this again'
   # The network's packages depend on Podman's version, which is known only once Podman is installed.
@@ -41,6 +42,7 @@ run_apt() {
 put_podman() {
   has podman || return 0
   check_podman_network
+  check_podman_init
   check_memory_controller
   if ! has newuidmap; then
     warn 'newuidmap is missing: install the uidmap package for rootless containers'
@@ -83,6 +85,11 @@ check_podman_network() {
   esac
 }
 
+# Debian's podman only recommends catatonit, and accepts tini in its place, which Podman does not look for.
+check_podman_init() {
+  has_helper catatonit || warn 'catatonit is missing: install the catatonit package for containers with init'
+}
+
 warn_of_network_package() { warn "$2 is missing: install the $1 package for the networks of containers"; }
 
 # find_missing_network REPORT: calls REPORT PACKAGE PROGRAM for each program that Podman's networks lack. Debian's podman
@@ -122,15 +129,20 @@ check_memory_controller() {
 network_needs() {
   network_package=$1
   shift
-  for network_program in "$@"; do
-    for network_folder in bin sbin lib/podman libexec/podman lib/cni libexec/cni; do
+  has_helper "$@" || "$network_report" "$network_package" "$1"
+}
+
+# has_helper PROGRAM...: whether one of the programs is where Podman looks for its helpers.
+has_helper() {
+  for helper_program in "$@"; do
+    for helper_folder in bin sbin lib/podman libexec/podman lib/cni libexec/cni; do
       # A link of Debian's alternatives leads out of an image.
-      for network_file in "$root/usr/$network_folder/$network_program" "$root/usr/local/$network_folder/$network_program"; do
-        [ ! -e "$network_file" ] && [ ! -L "$network_file" ] || return 0
+      for helper_file in "$root/usr/$helper_folder/$helper_program" "$root/usr/local/$helper_folder/$helper_program"; do
+        [ ! -e "$helper_file" ] && [ ! -L "$helper_file" ] || return 0
       done
     done
   done
-  "$network_report" "$network_package" "$1"
+  return 1
 }
 
 # first_free_id uid|gid: the first subordinate ID above all ranges that are taken.
@@ -147,6 +159,7 @@ put_image_podman() {
   [ "$podman" = true ] || image_has podman || return 0
   image_has podman || warn 'the image has no Podman: install it there, or the agent will not become READY'
   ! image_has podman || check_podman_network
+  ! image_has podman || check_podman_init
   check_memory_controller
   image_has newuidmap || warn 'the image has no newuidmap: install the uidmap package there for rootless containers'
   for podman_kind in uid gid; do

@@ -55,6 +55,7 @@ const PACKAGES = [
   "podman",
   "crun",
   "uidmap",
+  "catatonit",
   "slirp4netns",
   "passt",
   "netavark",

@@ -89,7 +89,7 @@ interface Recipe {
 
 /** Adds Debian 12's rootless Podman, with the configuration that its packages bring. */
 function withPodman({ packages, files, masked }: Recipe): Recipe {
-  const podman = ["podman", "crun", "uidmap", "slirp4netns", "netavark", "aardvark-dns", "iptables"];
+  const podman = ["podman", "crun", "uidmap", "catatonit", "slirp4netns", "netavark", "aardvark-dns", "iptables"];
   return {
     // Scenarios make a container image of busybox, and ask Podman with curl.
     packages: [...packages, ...podman, "busybox-static", "curl"],

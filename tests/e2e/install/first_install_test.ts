@@ -2,7 +2,7 @@ import { assert, assertEquals, assertFalse, assertMatch, assertStringIncludes } 
 import { agentConfig } from "../../../agent/config.ts";
 import { readConfig } from "../../../lib/config/read_config.ts";
 import { updaterConfig } from "../../../updater/config.ts";
-import { firstInstall, InstallSandbox, PODMAN_NETWORK } from "./install_sandbox.ts";
+import { firstInstall, InstallSandbox, PODMAN_HELPERS } from "./install_sandbox.ts";
 import { setUp } from "./installed_device.ts";
 
 const AGENT = "/usr/lib/harmony-fleet/fleet-agent-v1.0.0";
@@ -291,7 +291,7 @@ Deno.test("install.sh --root gives an image subordinate IDs, and leaves lingerin
     assertStringIncludes(tree[atBoot] ?? "", "f /var/lib/systemd/linger/fleet-agent ");
     assertMatch(tree[atBoot] ?? "", /^L \S+\/sockets\.target\.wants\/podman\.socket /m);
     for (const name of ["podman", "newuidmap"]) await world.write(world.device(`/usr/bin/${name}`), "");
-    for (const path of PODMAN_NETWORK) await world.write(world.device(path), "");
+    for (const path of PODMAN_HELPERS) await world.write(world.device(path), "");
     const again = await world.run([...args, "--podman"]);
     assertEquals([again.err, again.out.endsWith("Nothing to change\n")], ["", true]);
     assertEquals((await world.run(["--root", world.root, "--uninstall"])).code, 0);

@@ -26,7 +26,7 @@ Deno.test("install.sh remembers hardware and low ports until they are withdrawn 
     assertEquals(Object.keys(await world.tree()).filter((path) => /allow|\.rules$|\.conf$/.test(path)), []);
   }));
 
-Deno.test("install.sh --root leaves grants to the image's boot, and names what Podman's network lacks", () =>
+Deno.test("install.sh --root leaves grants to the image's boot, and names the helpers that Podman lacks", () =>
   InstallSandbox.use(async (world) => {
     for (const name of ["podman", "newuidmap", "slirp4netns", "nft"]) {
       await world.write(world.device(`/usr/bin/${name}`), "");
@@ -43,7 +43,11 @@ Deno.test("install.sh --root leaves grants to the image's boot, and names what P
       "--lowest-port",
       "53",
     ]);
-    assertEquals([code, err.match(/the \S+ package/g)], [0, ["the iptables package", "the aardvark-dns package"]]);
+    assertEquals([code, err.match(/the \S+ package/g)], [0, [
+      "the iptables package",
+      "the aardvark-dns package",
+      "the catatonit package",
+    ]]);
     const tree = await world.tree();
     assertEquals(tree[SYSCTL], "644 net.ipv4.ip_unprivileged_port_start = 53\n");
     assertStringIncludes(tree["/etc/udev/rules.d/99-harmony-fleet.rules"] ?? "", 'SYMLINK=="serial/by-id/stick|');

@@ -26,7 +26,12 @@ const FAKE_COMMANDS: Readonly<Record<string, readonly string[]>> = {
 const CHANGING_COMMANDS = ["mkdir", "mv", "ln", "chmod", "rm", "cp"];
 
 /** The programs that Podman's networks need. */
-export const PODMAN_NETWORK = ["/usr/bin/slirp4netns", "/usr/sbin/iptables", "/usr/lib/podman/aardvark-dns"];
+export const PODMAN_HELPERS = [
+  "/usr/bin/slirp4netns",
+  "/usr/sbin/iptables",
+  "/usr/lib/podman/aardvark-dns",
+  "/usr/bin/catatonit",
+];
 
 /** How a run ended. */
 export interface InstallRun {
@@ -87,7 +92,7 @@ export class InstallSandbox {
   /** Puts stand-ins for rootless Podman in place, by default of a version that can start containers at boot. */
   async addPodman({ restarts = true } = {}): Promise<void> {
     if (restarts) await this.write(this.device("/usr/lib/systemd/user/podman-restart.service"), "");
-    for (const path of PODMAN_NETWORK) await this.write(this.device(path), "");
+    for (const path of PODMAN_HELPERS) await this.write(this.device(path), "");
     for (const name of ["podman", "newuidmap"]) {
       await Deno.symlink(join(FAKES, "accounts"), join(this.directory, "fakes", name));
     }

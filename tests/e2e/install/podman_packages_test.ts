@@ -10,6 +10,7 @@ for package; do
   case $package in
     podman) add "$TMPDIR/fakes/podman"; printf 'Package: podman\\nVersion: 5.4.2\\n' >"$FAKE_ROOT/var/lib/dpkg/status" ;;
     uidmap) add "$TMPDIR/fakes/newuidmap" ;;
+    catatonit) add "$FAKE_ROOT/usr/libexec/podman/catatonit" ;;
     passt) add "$FAKE_ROOT/usr/bin/pasta" ;;
     aardvark-dns) add "$FAKE_ROOT/usr/lib/podman/aardvark-dns" ;;
   esac
@@ -27,12 +28,12 @@ Deno.test("--podman installs only the missing packages, and stops early if apt c
 
     assertStringIncludes(
       (await world.live([...options, "--dry-run"])).out,
-      "would install the packages podman uidmap\n",
+      "would install the packages podman uidmap catatonit\n",
     );
     assertEquals(await aptCalls(), []);
 
     const offline = await world.live(options, { env: { OFFLINE: "1" } });
-    assertStringIncludes(offline.err, "cannot install podman uidmap: Unable to fetch some archives");
+    assertStringIncludes(offline.err, "cannot install podman uidmap catatonit: Unable to fetch some archives");
     assertEquals([offline.code, await world.tree(world.device("/etc"))], [1, {}]);
 
     await world.tell("log", "");
@@ -41,7 +42,7 @@ Deno.test("--podman installs only the missing packages, and stops early if apt c
     assertEquals((await world.live(options)).code, 0);
     assertEquals(await aptCalls(), [
       "apt-get update",
-      "apt-get install --yes --no-remove podman uidmap",
+      "apt-get install --yes --no-remove podman uidmap catatonit",
       "apt-get install --yes --no-remove passt aardvark-dns",
     ]);
   }));

@@ -7,6 +7,7 @@ import { containerContent } from "../../../contracts/containers/container_conten
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { ENGINE_SUITE, type EngineWorld } from "../../conformance/container_engine.ts";
+import { canRun } from "../../../testing/run_program.ts";
 import { SETTINGS_PROBE, SETTINGS_PROBE_OUTPUT } from "../../../testing/samples/settings_probe.ts";
 import { hasRunc, podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 
@@ -115,6 +116,26 @@ Deno.test({
     } finally {
       await service.close();
     }
+  },
+});
+
+const noInit = skipped || (canRun("catatonit", ["--version"]) ? "" : " (skipped: catatonit is not installed)");
+
+Deno.test({
+  name: `Podman: with init, a signal stops a program that has no handler, and orphans are reaped${noInit}`,
+  ignore: noInit !== "",
+  fn: async () => {
+    await using stack = new AsyncDisposableStack();
+    const service = stack.adopt(await PodmanService.start(), (service) => service.close());
+    const engine = new PodmanEngine(service.socket);
+    const content = containerContent({ name: "app", image: service.image, command: ["/bin/sleep", "600"], init: true });
+    const id = await engine.create({ ...content, name: "app" });
+    await engine.start(id);
+    const orphan = (await service.podman("exec", id, "/bin/sh", "-c", "sleep 600 >&- 2>&- & echo $!")).stdout.trim();
+    const reaped = `kill ${orphan} || exit; while [ -e /proc/${orphan} ]; do sleep 0.05; done`;
+    assertEquals((await service.podman("exec", id, "busybox", "timeout", "30", "/bin/sh", "-c", reaped)).code, 0);
+    await engine.stop(id);
+    assertEquals((await engine.list({})).map(({ exitCode }) => exitCode), [143]);
   },
 });
 

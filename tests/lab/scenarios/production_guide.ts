@@ -27,7 +27,7 @@ const EXAMPLE_DEVICE_ID = "edge-7k2m9x4qa1bc";
 const EXAMPLE_VALUES = new RegExp(`${EXAMPLE_DEVICE_ID}|x86_64|0\\.3\\.0`, "g");
 const NEXT_VERSION = "0.4.1-test";
 /** The lab's image has these packages, so the device has to lose them first. */
-const PODMAN_PACKAGES = ["podman", "uidmap", "aardvark-dns", "slirp4netns", "passt"];
+const PODMAN_PACKAGES = ["podman", "uidmap", "catatonit", "aardvark-dns", "slirp4netns", "passt"];
 
 /** Boots a server without nats-server and a device without Podman. Both find the folder of the builds in /mnt/builds. */
 async function bootMachines(lab: LabFleet, stack: AsyncDisposableStack, builds: string) {

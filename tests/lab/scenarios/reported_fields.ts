@@ -79,6 +79,7 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
             ! grep -qs cgroupfs /etc/containers/containers.conf && echo yes || echo no`,
           );
           assertEquals(features?.includes("limits.memoryMiB") ?? false, isLacking === "yes");
+          assertEquals(features?.includes("init") ?? false, false);
         },
       }),
     async inventory(inventory) {
