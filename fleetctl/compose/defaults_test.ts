@@ -27,7 +27,7 @@ const CASES: [project: (keys: string) => string, defaults: string[], others: str
     ...["blkio_config: {weight: 10}", "storage_opt: {size: 1G}", "label_file: [a]", "oom_kill_disabled: false"],
     ...["security_opt: ['apparmor:unconfined']", "deploy: {restart_policy: {max_attempts: 3}}"],
     ...["deploy: {resources: {reservations: {devices: [{count: 1}]}}}", "healthcheck: {interval: 5s}"],
-    "networks: {default: {priority: 5}}",
+    ...["networks: {default: {priority: 5}}", "tmpfs: '/run:uid=1000'"],
   ]],
   [network, [
     "driver: bridge, ipam: {driver: default}",
@@ -62,7 +62,7 @@ Deno.test("from-compose still needs a waiver for the same keys with other values
 
 Deno.test("from-compose takes Docker's 0 for no limit on restarts and on the size of a tmpfs", async () => {
   const { first } = await converted(`services:
-  web: {image: a, restart: "on-failure:0", tmpfs: "/run:size=0,relatime", volumes: [{type: tmpfs, target: /tmp, tmpfs: {size: 0}}]}`);
+  web: {image: a, restart: "on-failure:0", tmpfs: "/run:size=0,relatime,uid=0,gid=0", volumes: [{type: tmpfs, target: /tmp, tmpfs: {size: 0}}]}`);
   assertEquals([first.restartPolicy, first.tmpfs], ["on-failure", [{ target: "/tmp" }, { target: "/run" }]]);
 });
 

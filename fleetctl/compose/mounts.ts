@@ -394,7 +394,7 @@ function parseShortTmpfs(item: Field) {
     if (name === "size") sizeMiB = parseMebibytes(value) || undefined;
     else if (name === "mode") mode = parseFileMode(value);
     else if (name === "noexec") item.note("tmpfsOption", `noexec, so programs in ${target} can be run`);
-    else if (!PLAIN_TMPFS_OPTIONS.includes(name)) {
+    else if (!PLAIN_TMPFS_OPTIONS.includes(name) && !/^[ug]id=0$/.test(`${name}=${value}`)) {
       item.loss(`the option ${name} has no counterpart in a deployment; a tmpfs takes size and mode`);
     }
   }

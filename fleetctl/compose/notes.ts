@@ -13,7 +13,7 @@ const USERS_GUIDE = `${GUIDE}#users-other-than-root`;
 const DIFFERENCES = {
   mountedFolder: "unlike a mounted folder, the files of these folders do not hide the image's, and no program can " +
     "replace them; to get real folders, set 'x-harmony-fleet: {checkout: true}'; if the deployment runs already, " +
-    "first copy out what its programs have changed in these files, and know that an existing volume keeps the " +
+    "first copy out what its programs have changed in these files; an existing volume keeps the " +
     `image's files; see ${CHECKOUTS_GUIDE}`,
   checkout: "a device's edit to a file of these folders lasts until a release changes that file, and is then saved; " +
     `if the deployment runs without checkout today, first copy its edits out; see ${CHECKOUTS_GUIDE}`,
@@ -35,8 +35,8 @@ const DIFFERENCES = {
   ping: "ping may need the capability NET_RAW, which only Docker grants; add 'cap_add: [NET_RAW]'",
   hostNetworkPing: "most builds of ping fail on the host's network, whatever the capabilities; remove network_mode, " +
     "or use another program",
-  noHealthCheck: "these services have no healthcheck, and an image's own guards no rollout, so they count as ready " +
-    "while they run; give each a healthcheck",
+  noHealthCheck: "these services have no healthcheck, so they count as ready while they run; give each one, because " +
+    "an image's own check guards no rollout",
   noRestart: "these services have no restart, so they get on-failure; give a server 'restart: always', to start at " +
     "boot without the agent",
   dependencyRestart: "a service is not restarted when its dependency changes",
