@@ -53,7 +53,7 @@ const DIFFERENCES = {
 /** What the user must do or check before the stack can run. */
 const STEPS = {
   volume: "the data is kept in these volumes, which outlast their containers and start without Docker's data; to " +
-    "bring that along, see the guide 'Move from Docker Compose'",
+    "bring that along, see docs/guides/move-from-compose.md",
   externalVolume: "a device that lacks an external volume creates an empty one",
   passwordVariable: "these variables look like passwords, and manifests are not secret",
   passwordFile: "these files seem to hold a password or key, and manifests are not secret; mount them under the " +

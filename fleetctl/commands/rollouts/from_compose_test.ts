@@ -263,10 +263,10 @@ Deno.test("from-compose notes each mount that is left out or means something els
   const notes: [volumes: string, topic: string, message: string, rest?: string][] = [
     ["./conf:/conf:ro", "do not hide the image's", "./conf at /conf"],
     ["./conf:/conf", "do not hide the image's", "./conf at /conf"],
-    ["./conf:/conf", "Move from Docker Compose", "new files in ./conf go to shop_folder_conf"],
+    ["./conf:/conf", "move-from-compose.md", "new files in ./conf go to shop_folder_conf"],
     ["./empty:/conf.d:ro", "no file to carry", "./empty, so /conf.d stays as in the image"],
-    ["/cache", "Move from Docker Compose", "at /cache becomes shop_anonymous_web_cache"],
-    ["db:/db", "Move from Docker Compose", "db becomes shop_db", "volumes: {db: null}"],
+    ["/cache", "move-from-compose.md", "at /cache becomes shop_anonymous_web_cache"],
+    ["db:/db", "move-from-compose.md", "db becomes shop_db", "volumes: {db: null}"],
     ["/tmp/cache:/cache", "must exist on each device", "/tmp/cache"],
     ["{type: tmpfs, target: /run, read_only: true}", "of a tmpfs are left out", "read_only"],
     ["{type: tmpfs, target: /cache}", "starts with a copy of what the image has", "/cache"],
