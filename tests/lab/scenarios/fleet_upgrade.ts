@@ -1,6 +1,7 @@
 /**
  * Sets up a secured fleet with an earlier release's own programs, and takes it to today's in the order of
- * `docs/guides/upgrading.md`. No container may restart, and nothing may be lost.
+ * `docs/guides/upgrading.md`. No container may restart, and nothing may be lost. The fleet of the latest release then
+ * goes back to that release.
  *
  * @module
  */
@@ -12,7 +13,7 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { SECOND_RELEASE, SIXTH_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
+import { SECOND_RELEASE, SEVENTH_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
@@ -30,13 +31,15 @@ interface EarlierFleet {
   readonly login: Login;
   /** Of the release that sets it up. */
   readonly commit: string;
+  /** Whether the fleet returns to that release after its upgrade. */
+  readonly goesBack?: true;
 }
 
 const EARLIER_FLEETS: readonly EarlierFleet[] = [
   { name: "password", login: "password", commit: SECOND_RELEASE },
   { name: "zitadel", login: "zitadel", commit: SECOND_RELEASE },
   { name: "token", login: "token", commit: THIRD_RELEASE },
-  { name: "latest", login: "token", commit: SIXTH_RELEASE },
+  { name: "latest", login: "token", commit: SEVENTH_RELEASE, goesBack: true },
 ];
 
 const HOST = "nats.example.com";
@@ -64,13 +67,12 @@ async function untilReady(server: Device, resource: string): Promise<void> {
   });
 }
 
-/** Boots two empty machines with both release folders. They trust an issuer, and a web server that has today's folder. */
+/** Boots two empty machines with both release folders. They trust an issuer, and a web server that has both folders. */
 async function prepare(lab: LabFleet, commit: string, stack: AsyncDisposableStack) {
   await lab.device.cut();
   const [earlier, release] = [`${lab.fleet.directory}/earlier`, `${lab.fleet.directory}/release`];
-  const { source } = await buildEarlier(commit);
-  // An agent release replaces only an agent that has another version number.
-  await buildRelease(earlier, source, ["--version", "0.1.0"]);
+  const { source, version: earlierVersion } = await buildEarlier(commit);
+  await buildRelease(earlier, source);
   await buildRelease(release);
   const authority = await createTestAuthority();
   const { cert, key } = await authority.issue({ names: [GATEWAY] });
@@ -78,7 +80,7 @@ async function prepare(lab: LabFleet, commit: string, stack: AsyncDisposableStac
   const { signal } = stack.adopt(new AbortController(), (closing) => closing.abort());
   const { addr } = Deno.serve(
     { hostname: "127.0.0.1", port: 0, cert, key, signal, onListen() {} },
-    async ({ url }) => new Response(await Deno.readFile(release + new URL(url).pathname)),
+    async ({ url }) => new Response(await Deno.readFile(lab.fleet.directory + new URL(url).pathname)),
   );
   const natsServer = await Deno.realPath(await findNatsServer());
   const binds = { "/root/earlier": earlier, "/root/release": release, "/usr/local/bin/nats-server": natsServer };
@@ -92,7 +94,7 @@ async function prepare(lab: LabFleet, commit: string, stack: AsyncDisposableStac
   };
   const server = await boot({});
   const device = await boot({ neighbour: { of: server, address: "192.0.2.11" } });
-  return { device, issuer, releaseUrl: `https://${GATEWAY}:${addr.port}`, server };
+  return { device, earlierVersion, issuer, webUrl: `https://${GATEWAY}:${addr.port}`, server };
 }
 type Site = Awaited<ReturnType<typeof prepare>>;
 
@@ -154,11 +156,12 @@ async function stateOf(server: Device, device: Device) {
   return { authority, containers, resources };
 }
 
-async function upgradeFleet(lab: LabFleet, { commit, login }: EarlierFleet): Promise<void> {
-  await using stack = new AsyncDisposableStack();
-  const site = await prepare(lab, commit, stack);
-  const { device, releaseUrl, server } = site;
-  await installEarlier(site, login);
+/**
+ * Installs the release in a folder of root's home: first the control plane, then the updater, and then the agent. An
+ * upgrade and a downgrade have the same steps.
+ */
+async function switchRelease(site: Site, folder: "release" | "earlier", version: string): Promise<void> {
+  const { device, server, webUrl } = site;
   const before = await stateOf(server, device);
   assertEquals(before.containers.map(({ State }) => State), ["running"]);
   const assertWhole = async (step: string) => {
@@ -166,36 +169,58 @@ async function upgradeFleet(lab: LabFleet, { commit, login }: EarlierFleet): Pro
     await device.sh(`systemctl restart ${AGENT}`);
     await untilReady(server, "deployment web");
     await shows(server, "fleetctl get devices", new RegExp(`${ID}.*Online`));
-    assertEquals(await stateOf(server, device), before, `after ${step}`);
+    assertEquals(await stateOf(server, device), before, `after ${step} of ${version}`);
   };
 
-  await type(server, "fleetctl nats backup backup; tar -C /etc -cf backup/keys.tar harmony-control");
-  await type(server, "~/release/install.sh --control-plane");
+  await type(server, `fleetctl nats backup before-${folder}`);
+  await type(server, `~/${folder}/install.sh --control-plane`);
+  assertStringIncludes(await type(server, "fleetctl --version"), version);
   assertStringIncludes(await type(server, "fleetctl nats check"), "no differences");
   await assertWhole("the control plane");
 
-  await type(device, "~/release/install.sh");
+  await type(device, `~/${folder}/install.sh`);
+  assertStringIncludes(await device.sh("/usr/local/sbin/fleet-updater --version"), version);
   await assertWhole("the updater");
 
-  await type(server, `fleetctl release create agent --from ~/release --to ${releaseUrl} --group edge --soak 0`);
+  // Without a terminal, a downgrade needs --yes.
+  const options = `--group edge --soak 0 ${folder === "earlier" ? "--yes" : ""}`;
+  await type(server, `fleetctl release create agent --from ~/${folder} --to ${webUrl}/${folder} ${options}`);
   await untilReady(server, "release agent");
-  assertStringIncludes(await device.sh("readlink /usr/local/bin/fleet-agent"), config.version);
+  assertStringIncludes(await device.sh("readlink /usr/local/bin/fleet-agent"), version);
   await assertWhole("the agent");
+}
 
-  // The new features work on the upgraded fleet, and the first change of the container finds its data.
-  await type(server, "fleetctl token create --group edge; printf hush | fleetctl secret set key --group edge --yes");
-  const changed = { ...APP, secrets: [{ name: "key" }] };
+/** Gives the container a new secret, and checks that its replacement finds the data of all its `starts`. */
+async function changeContainer({ server }: Site, secret: string, starts: number): Promise<void> {
+  await type(server, `printf hush | fleetctl secret set ${secret} --group edge --yes`);
+  const changed = { ...APP, secrets: [{ name: secret }] };
   await apply(server, "FleetDeployment", "web", { ...TARGETS, soakSeconds: 0, podmanV0: { containers: [changed] } });
   await untilReady(server, "deployment web");
-  assertEquals((await type(server, `fleetctl logs ${ID} web/app`)).match(/started/g)?.length, 2);
+  assertEquals((await type(server, `fleetctl logs ${ID} web/app`)).match(/started/g)?.length, starts);
   assertMatch(await type(server, "fleetctl status"), /Nothing needs you/);
+}
+
+async function upgradeFleet(lab: LabFleet, { commit, goesBack, login }: EarlierFleet): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const site = await prepare(lab, commit, stack);
+  await installEarlier(site, login);
+
+  await switchRelease(site, "release", config.version);
+  // The new features work on the upgraded fleet.
+  await type(site.server, "fleetctl token create --group edge");
+  await changeContainer(site, "key", 2);
+  if (!goesBack) return;
+
+  // The earlier programs now find a container, a rollout, a secret and a join token that today's programs have made.
+  await switchRelease(site, "earlier", site.earlierVersion);
+  await changeContainer(site, "other-key", 3);
 }
 
 export const FLEET_UPGRADES: readonly Scenario[] = EARLIER_FLEETS.map((fleet) => ({
   name: `upgrade-${fleet.name}-fleet`,
-  title: `a fleet that ${
-    nameOf(fleet.commit)
-  } set up with ${fleet.login} logins is upgraded, and no container restarts`,
+  title: `a fleet that ${nameOf(fleet.commit)} set up with ${fleet.login} logins is upgraded${
+    fleet.goesBack ? " and downgraded" : ""
+  }, and no container restarts`,
   tools: ["git"],
   run: (lab) => upgradeFleet(lab, fleet),
 }));
