@@ -59,6 +59,11 @@ export class FileEditor {
     });
   }
 
+  /** Ends a script that still runs because the agent was killed, or has lost its connection to Podman. */
+  endLeftover(what: string): Promise<void> {
+    return this.#container.use(what, () => Promise.resolve());
+  }
+
   #spec(rootfs: string, { args = [], file, script, settings, volumes = [] }: FileEdit): Record<string, unknown> {
     const mounts = PROGRAM_FOLDERS.filter((folder) => existsSync(this.#machineRoot + folder))
       .map((source) => ({ type: "bind", source, destination: source, options: ["rbind", "ro"] }));

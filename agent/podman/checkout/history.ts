@@ -49,7 +49,9 @@ export function formerContents(history: readonly Generation[], tree: Tree): Map<
 /** Whether restoring something at a path that `tree` does not ship would keep one of the tree's files out. */
 function isInTheWay(path: string, tree: Tree, formers: ReadonlyMap<string, Former>): boolean {
   if (parentsOf(path).some((parent) => parent in tree)) return true;
-  return Object.keys(tree).some((file) => isBelow(file, path) && formers.get(file)?.entry.kind !== "covered");
+  const wentAlong = (file: string) =>
+    formers.get(file)?.entry.kind === "covered" && formers.get(file)?.number === formers.get(path)?.number;
+  return Object.keys(tree).some((file) => isBelow(file, path) && !wentAlong(file));
 }
 
 /** The locations that tell how far an interrupted checkout has come. */

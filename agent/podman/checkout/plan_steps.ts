@@ -92,12 +92,15 @@ function stepFor(path: string, parents: readonly Step[], number: number, facts: 
   const parentsSource = parents.find(({ fillsFrom }) => fillsFrom !== undefined)?.fillsFrom;
   const kind = parentsCopy === undefined ? kindAt(path, facts) : "covered";
   const entry = defined({ path, version: shipped[path], kind });
+  const former = formers.get(path);
+  // A parent that comes back takes the path's place, so the path's own copy must stay saved.
+  const staysSaved = parentsSource !== undefined && former && copyOf(former.number, former.entry) !== undefined;
   return defined({
     entry,
     version: wanted[path],
     clearsTo: parentsCopy ?? copyOf(number, entry),
     fillsFrom: kind === "left" ? undefined : parentsSource ?? sourceOf(path, facts),
-    undoes: formers.get(path)?.number,
+    undoes: staysSaved ? undefined : former?.number,
   });
 }
 

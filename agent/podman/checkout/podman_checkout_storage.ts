@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { existsSync } from "node:fs";
 import { posix } from "node:path";
 import { savedEditsVolume } from "../../../contracts/containers/checkout.ts";
 import { GZIP_FILE_MAX_BYTES } from "../../../contracts/containers/container_settings.ts";
@@ -50,6 +51,8 @@ type Areas = Readonly<Record<"data" | "saved" | "state", string>>;
 export class PodmanCheckoutStorage implements CheckoutStorage {
   readonly #parts: PodmanParts;
   readonly #ownerProbe: ScratchContainer;
+  /** Whether a script could still be changing a volume, although nobody waits for it. */
+  #mayHaveLeftover = true;
 
   constructor(parts: PodmanParts) {
     this.#parts = parts;
@@ -62,7 +65,11 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
 
   async readRecord(volume: string): Promise<string | undefined> {
     const found = await this.#inspect(volume);
-    return found && await this.#readState(volume, stateBeside(found.Mountpoint), "record");
+    const state = found && stateBeside(found.Mountpoint);
+    if (state === undefined || !existsSync(this.#parts.machineRoot + state)) return undefined;
+    if (this.#mayHaveLeftover) await this.#parts.editor.endLeftover(whatOf(volume));
+    this.#mayHaveLeftover = false;
+    return await this.#readState(volume, state, "record");
   }
 
   async isHeldBy(volume: string, deploymentId: string): Promise<boolean> {
@@ -127,6 +134,7 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
     try {
       await this.#parts.editor.run(whatOf(volume), { ...edit, args, file: volumesFolderOf(areas) });
     } catch (error) {
+      this.#mayHaveLeftover = true;
       if (!isFleetError(error, "E_ENGINE_REFUSED")) throw error;
       const cause = await this.#readState(volume, areas.state, "error");
       if (!cause) throw error;
@@ -143,7 +151,7 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
     }
   }
 
-  /** Whether a volume is empty, and has never had a checkout. The agent may not read a folder that is in use. */
+  /** Whether a volume is empty, and has never had a checkout. A folder that the agent may not read belongs to a program. */
   async #isNew({ data, state }: Areas): Promise<boolean> {
     const { machineRoot } = this.#parts;
     try {
@@ -151,7 +159,7 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
     } catch {
       return false;
     }
-    return await Deno.stat(`${machineRoot}${state}/record`).then(() => false, () => true);
+    return !existsSync(`${machineRoot}${state}/record`);
   }
 
   async #areasOf(volume: string): Promise<Areas> {

@@ -62,7 +62,10 @@ export type Operation =
 
 /** Failures are the errors of `../port.ts`. */
 export interface CheckoutStorage {
-  /** The text of the last `record` operation. Undefined if there was none, or the volume is missing. */
+  /**
+   * The text of the last `record` operation. Undefined if there was none, or the volume is missing. No operation of an
+   * earlier `execute` happens afterwards, even if another agent process began it.
+   */
   readRecord(volume: string): Promise<string | undefined>;
   /** Whether a container of that deployment has the volume's checkout. */
   isHeldBy(volume: string, deploymentId: string): Promise<boolean>;

@@ -220,6 +220,25 @@ Deno.test("a new release wins, although one of its files is an old one", async (
   assertEquals([device.files, await device.namedEdits()], [{ a: "1", b: "3" }, ["edit"]]);
 });
 
+Deno.test("an edit stays saved if a return puts an older file where its folder was", async () => {
+  const device = new Device();
+  await device.apply(releaseOf({ a: "1" }));
+  device.volume.write({ lib: "a file" });
+  await device.apply(releaseOf({ "lib/a": "2" }));
+  device.volume.write({ "lib/b": "edit" });
+  await device.apply(releaseOf({ "lib/a": "2", "lib/b": "3" }), releaseOf({ a: "1" }));
+  assertEquals([device.files, await device.namedEdits()], [{ a: "1", lib: "a file" }, ["edit"]]);
+});
+
+Deno.test("a return restores no folder of a later time in place of the release's files", async () => {
+  const device = new Device();
+  await device.apply(releaseOf({ "d/e/a": "1" }), releaseOf({ "d/e": "2" }));
+  device.volume.write({ "d/own": "edit" });
+  await device.apply(releaseOf({ d: "3" }), releaseOf({ "d/e/a": "1" }));
+  assertEquals(device.files, { "d/e/a": "1" });
+  assert((await device.namedEdits()).includes("edit"));
+});
+
 Deno.test("an undo that fails at first restores the edits at its next try", async () => {
   const device = new Device();
   await device.apply(releaseOf({ a: "1" }));

@@ -121,6 +121,13 @@ Deno.test({
       assertEquals(lstatSync(path).ino, ino);
     });
 
+    await step("the next agent ends the script of a killed agent before it trusts the record", async (world) => {
+      await world.engine.checkouts.apply(releaseOf({ a: "1" }));
+      await start(world, "fleet-volume-editor", {});
+      await new PodmanEngine(service.socket).checkouts.apply(rollbackTo({ a: "1" }));
+      assertEquals(await world.engine.list({}), []);
+    });
+
     await step("a checkout that fails halfway names the cause, and can be rolled back", async (world) => {
       const { checkouts } = world.engine;
       await checkouts.apply(releaseOf({ a: "1", b: "1" }));
