@@ -79,3 +79,16 @@ Deno.test("fieldChangeText() shows the size of a file and its first changed line
     '"packedFiles":"(4 characters)"}]',
   ]);
 });
+
+Deno.test("fieldChanges() compares the files of a checkout one by one, and shows only the size of packed ones", () => {
+  const site = { type: "named", source: "site", target: "/site" };
+  const app = (volume: object) => ({ containers: [{ name: "app", image: "a", volumes: [volume] }] });
+  const checkedOut = (content: string, packedFiles: string) =>
+    app({ ...site, checkout: { files: [{ target: "/a", content }], packedFiles } });
+  assertEquals(lines(checkedOut("a = 1", "AAAA"), checkedOut("a = 2", "AAAAAAAA")), [
+    '~ spec.containers[app].volumes[/site].checkout.files[/a].content: from line 1: "a = 1" -> "a = 2"',
+    "~ spec.containers[app].volumes[/site].checkout.packedFiles: (4 characters) -> (8 characters)",
+  ]);
+  const [added, ...others] = lines(app(site), checkedOut("secret", "AAAA"));
+  assertEquals([/secret|AAAA/.test(added ?? "secret"), others], [false, []]);
+});

@@ -22,7 +22,7 @@ import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 
 /** The container of the fleet's deployment. */
-const IMAGE = "localhost/app:1";
+export const IMAGE = "localhost/app:1";
 
 /** Whose programs the fleet has. Default today's */
 export interface MixedFleetOptions {

@@ -44,6 +44,12 @@ Deno.test("plainState() makes a workload unusable on a device that cannot run it
   assertEquals(plain({ devices: [{ source: "/dev/ttyS0" }] }, {}, { enabled: true, schema: 4 }), "NotGranted");
 });
 
+Deno.test("plainState() refuses only the workloads with init on a device that lacks catatonit", () => {
+  const support = { enabled: true, schema: 6, missingFeatures: ["init"] };
+  assertEquals(plain({ init: true }, {}, support), "FeatureMissing");
+  assertEquals(plain({ sharedNetwork: true }, {}, support), containerOf("app", { sharedNetwork: true }));
+});
+
 Deno.test("plainState() leaves a low port to Podman in a workload that earlier agents ran", () => {
   const [ports, support] = [[{ hostPort: 80, containerPort: 80 }], { enabled: true, schema: 4, lowestPort: 1_024 }];
   assertEquals(plain({ ports }, {}, support), containerOf("app", { ports }));
