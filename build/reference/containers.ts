@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { checkout } from "../../contracts/containers/checkout.ts";
 import { podmanV0, workloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { schemaOf } from "../../contracts/core/schema.ts";
 import { fieldTable, rulesOf } from "./fields.ts";
@@ -26,11 +27,15 @@ export function containerBlocks(): Record<string, string> {
   const subjectOf = (name: string) => subjects.find((each) => CONTAINER_SUBJECTS[each]?.includes(name)) ?? "process";
   const tables = ["process", ...subjects].map((subject) => [
     `container ${subject}`,
-    fieldTable(container, { has: (name) => subjectOf(name) === subject }),
+    fieldTable(container, {
+      has: (name) => subjectOf(name) === subject,
+      elsewhere: [[schemaOf(checkout), "#checkouts"]],
+    }),
   ]);
   return {
     "workload": fieldTable(schemaOf(podmanV0), { elsewhere: [[container, "#image-and-process"]] }),
     "container rules": rulesOf(container).map((rule) => `* ${rule}`).join("\n"),
+    "checkout": fieldTable(schemaOf(checkout)),
     ...Object.fromEntries(tables),
   };
 }

@@ -101,7 +101,7 @@ const volumeShape = object({
   target: described("The path in the container.", withRules(containerPath, NO_DOT_SEGMENTS)),
   readOnly: described("Whether to mount it read-only. Default false.", optional(flag)),
   uid: described(
-    "The owner of a named volume's root, and of the folders in it that lead to 'files'. Defaults to the image's.",
+    "The owner of a named volume's root, of its checkout, and of the folders in it that lead to 'files'. Defaults to the image's.",
     optional(integer(0, OWNER_ID_MAX)),
   ),
   gid: described("The group of those folders. Default 0 if there is a uid.", optional(integer(0, OWNER_ID_MAX))),
