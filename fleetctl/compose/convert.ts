@@ -79,8 +79,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     notePing(container, service);
     containers.push(withRunnableScripts(container, service));
   }
-  const awaited = containers.flatMap(({ dependsOn }) => dependsOn);
-  const jobs = new Set(awaited.filter(({ condition }) => condition === "completed").map(({ name }) => name));
+  const jobs = jobNames(containers.flatMap(({ dependsOn }) => dependsOn));
   for (const service of services) if (!jobs.has(containerNameOf(service.key))) noteMissingHealthCheck(service);
   for (const [index, container] of containers.entries()) {
     const warning = procBindWarning(container);
@@ -222,4 +221,9 @@ function validate(manifest: unknown, services: readonly Field[], root: Field): v
     const source = extension?.isSet ? extension : service;
     (source ?? root.get("services")).error(`in the manifest, ${problem.message.replace(prefix, "")}`);
   }
+}
+
+/** The names of the containers whose completion another container waits for. */
+function jobNames(dependencies: ReturnType<typeof dependenciesOf>): Set<string> {
+  return new Set(dependencies.filter(({ condition }) => condition === "completed").map(({ name }) => name));
 }

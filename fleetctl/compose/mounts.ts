@@ -291,9 +291,11 @@ async function convertToMountedFiles(mount: LocalPath, context: MountContext): P
     return { files };
   }
   const name = folderVolumeName(mount, context);
-  if (files.length === 0) field.note("volume", `${shown} becomes ${name}, which starts with what the image has there`);
-  else {
-    field.note(mount.readOnly ? "writableReader" : "lostChanges", shown);
+  if (files.length === 0) {
+    field.note("filledFolder", `${shown} at ${target}`);
+    field.note("volume", `${shown} becomes ${name}`);
+  } else {
+    field.note(mount.readOnly ? "writableReader" : "lostFolderChanges", shown);
     field.note("volume", `new files in ${shown} go to ${name}`);
   }
   reportLockedOutUser(mount, context.mounts, shown);
@@ -391,10 +393,11 @@ function parseShortTmpfs(item: Field) {
   let sizeMiB: number | undefined;
   let mode: string | undefined;
   for (const [name = "", value = ""] of options.split(",").map((option) => option.split("="))) {
+    const namesRoot = ["uid", "gid"].includes(name) && value === "0";
     if (name === "size") sizeMiB = parseMebibytes(value) || undefined;
     else if (name === "mode") mode = parseFileMode(value);
     else if (name === "noexec") item.note("tmpfsOption", `noexec, so programs in ${target} can be run`);
-    else if (!PLAIN_TMPFS_OPTIONS.includes(name) && !/^[ug]id=0$/.test(`${name}=${value}`)) {
+    else if (!PLAIN_TMPFS_OPTIONS.includes(name) && !namesRoot) {
       item.loss(`the option ${name} has no counterpart in a deployment; a tmpfs takes size and mode`);
     }
   }

@@ -16,8 +16,13 @@ const DIFFERENCES = {
     "first copy out what its programs have changed in these files; an existing volume keeps the " +
     `image's files; see ${CHECKOUTS_GUIDE}`,
   checkout: "a device's edit to a file of these folders lasts until a release changes that file, and is then saved; " +
-    `if the deployment runs without checkout today, first copy its edits out; see ${CHECKOUTS_GUIDE}`,
+    "if the deployment runs without checkout today, first copy its edits out; an existing volume keeps the image's " +
+    `files; see ${CHECKOUTS_GUIDE}`,
+  filledFolder: "the volumes of these empty folders start with what the image has there; to start them empty, as " +
+    `under Docker, set 'x-harmony-fleet: {checkout: true}'; see ${CHECKOUTS_GUIDE}`,
   lostChanges: "these files travel in the manifest, so changes to them do not last; add :ro if there are none",
+  lostFolderChanges: "the files of these folders travel in the manifest, so changes to them do not last, but new " +
+    "files do; add :ro only if the service writes nothing to the folder",
   writableReader: "these services can create files in the folder despite :ro, because another service writes to it",
   emptyFolder: "these folders are left out, since they have no file to carry",
   unseenWrites: "mounts that overlap in the project do not share their files on a device",

@@ -1,4 +1,4 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertMatch } from "@std/assert";
 import { convert, converted, noted, web } from "../../testing/fleetctl/compose_projects.ts";
 
 /** Shortens each explanation to its first words, so that a test shows the layout. */
@@ -65,4 +65,13 @@ services:
   declined: {image: a, healthcheck: {test: [NONE]}}
   My_Job: {image: a}`);
   assertEquals(noted(err, "guards no rollout"), ["plain, empty"]);
+});
+
+Deno.test("from-compose advises :ro for a folder only if nothing is written to it, and checkout for an empty one", async () => {
+  const { err } = await convert(
+    'services: {web: {image: app, volumes: ["./data:/data", "./db:/db"]}}',
+    { "data/seed.sql": "" },
+  );
+  assertMatch(err, /add :ro only if the service writes nothing to the folder\n {2}compose.yaml:1: web: \.\/data\n/);
+  assertMatch(err, /empty folders .*checkout: true.*\n {2}compose.yaml:1: web: \.\/db at \/db\n/);
 });

@@ -35,7 +35,8 @@ const LOSSES: ByKeys<string> = [
   [
     "external external_links",
     "a deployment has a network of its own, and a port that it publishes for another is open to the whole site, " +
-    "even a database's; make one deployment of both projects with include, and pin each volume's name to keep its data",
+    "even a database's; make one deployment of both projects with include, and pin each volume's present name to keep " +
+    "its data, also for data folders; see docs/guides/compose.md",
   ],
   ["driver driver_opts", "devices use Podman's default drivers; use network_mode host or a path on the device"],
   ["volumes_from", "mount the same named volumes in both services instead"],
