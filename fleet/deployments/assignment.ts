@@ -86,7 +86,7 @@ interface Assignee extends WorkloadView {
 /** One way to build a device's entry. Returns undefined if it does not apply to the device. */
 type Move = (deployment: StagedDeployment, view: Assignee) => Assignment | undefined;
 
-/** The moves in the order in which they are tried. One that `skipsWaves` applies outside the device's turn. */
+/** The moves in the order in which they are tried. {@link firstMove} says when one that `skipsWaves` is left out. */
 const MOVES: readonly { readonly move: Move; readonly skipsWaves: boolean }[] = [
   { move: withdrawChange, skipsWaves: false },
   { move: presentWorkload, skipsWaves: false },

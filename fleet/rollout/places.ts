@@ -28,10 +28,10 @@ export function newCohort(name: string): Cohort {
 }
 
 /**
- * Whether each device in this wave needs its own trial period ("soak"). Only the first wave does.
+ * Whether each device in this wave needs its own soak. Only the first wave does.
  *
- * The trial protects the devices of later waves. So if all targets fit into the first wave, and the canaries have
- * already had a trial, there is no second one.
+ * The soak protects the devices of later waves. So if all targets fit into the first wave, and the canaries have
+ * already had a soak, there is no second one.
  */
 export function mustSoak({ hasSoaked, wave }: Cohort, { targets }: RolloutFacts): boolean {
   if (wave !== 1) return false;
@@ -132,7 +132,7 @@ function hasUnknownArchitecture(cohort: string): boolean {
 }
 
 /**
- * Whether a device has installed the change, but has sent no heartbeat since the end of its soak (trial period). Such a
+ * Whether a device has installed the change, but has sent no heartbeat since the end of its soak. Such a
  * device may already be down, because it takes minutes until a device is marked offline.
  */
 function isUnsoaked(target: Target, { nowMs, soakMs }: WaveFacts): boolean {
@@ -203,7 +203,7 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
     ...cohort,
     started: open.map(({ id }) => id),
     succeeded: [...cohort.succeeded, ...passed.map(({ id }) => id)],
-    // `soaks` tracks each device's trial period, and has room for only ten devices. Drop the devices that started
+    // `soaks` tracks each device's soak, and has room for only ten devices. Drop the devices that started
     // first. They matter least, because they are the most likely to have lost their place in the wave.
     soaks: soaks.slice(-FIRST_WAVE_SIZE),
   };
@@ -226,7 +226,7 @@ export function isIdle(target: Target | undefined, facts: RolloutFacts): boolean
 }
 
 /**
- * Counts the first-wave devices that can still pass their soak (trial period). The status might show them as done
+ * Counts the first-wave devices that can still pass their soak. The status might show them as done
  * already.
  *
  * A device that went offline or on hold during its soak is normally not counted. But if no other device is trying the
@@ -259,7 +259,7 @@ function countAwaitedSoaks(attempts: readonly DeviceAttempt[], { targets }: Wave
 /**
  * Summarizes the current wave for the status of a release or deployment.
  *
- * @param soaking How many devices are still in their soak (trial period). The cohort's own list, `cohort.soaks`, cannot
+ * @param soaking How many devices are still in their soak. The cohort's own list, `cohort.soaks`, cannot
  * give that number, because it also includes failed devices
  */
 export function waveStatus(cohort: Cohort, soaking = 0): WaveStatus {

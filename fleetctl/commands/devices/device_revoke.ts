@@ -113,9 +113,8 @@ function inContext(runner: CommandRunner, command: (context: Context) => Promise
     const keysOf = (deviceId: string) => keys.get(deviceId) ?? [];
     using fleet = await runner.fleetOn(core);
     if (fleet.isStoreUnused) {
-      const problem = `the fleet is in ${
-        storeName(fleet.activeStore ?? EMBEDDED_STORE)
-      }, whose Devices stay as they are`;
+      const store = storeName(fleet.activeStore ?? EMBEDDED_STORE);
+      const problem = `the fleet is in ${store}, whose Devices stay as they are`;
       await note(terminal, `warning: ${problem}; --namespace selects the store`);
     }
     runner.exitCode = await command({ fleet, keysOf, logins, settings, signal, terminal });

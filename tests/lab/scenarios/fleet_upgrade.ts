@@ -216,11 +216,14 @@ async function upgradeFleet(lab: LabFleet, { commit, goesBack, login }: EarlierF
   await changeContainer(site, "other-key", 3);
 }
 
+function titleOf({ commit, goesBack, login }: EarlierFleet): string {
+  const steps = goesBack ? "upgraded and downgraded" : "upgraded";
+  return `a fleet that ${nameOf(commit)} set up with ${login} logins is ${steps}, and no container restarts`;
+}
+
 export const FLEET_UPGRADES: readonly Scenario[] = EARLIER_FLEETS.map((fleet) => ({
   name: `upgrade-${fleet.name}-fleet`,
-  title: `a fleet that ${nameOf(fleet.commit)} set up with ${fleet.login} logins is upgraded${
-    fleet.goesBack ? " and downgraded" : ""
-  }, and no container restarts`,
+  title: titleOf(fleet),
   tools: ["git"],
   run: (lab) => upgradeFleet(lab, fleet),
 }));
