@@ -173,8 +173,11 @@ export interface CheckoutRequest {
   readonly user: string | undefined;
   /** Whether any container of the deployment can write to the volume. */
   readonly isWritable: boolean;
-  /** Whether the files that leave were in service. Otherwise a return to them does not restore their edits. */
-  readonly replacesProven: boolean;
+  /**
+   * Set if the request undoes a release that has failed its trial, or has kept crashing after it. What that release has
+   * written is saved, but a return to it does not restore that.
+   */
+  readonly failure: "trial" | "crashes" | undefined;
   /** The paths in the volume that must exist, so that the container can mount something there. */
   readonly mountPoints: readonly { readonly path: string; readonly isFolder: boolean }[];
 }
@@ -186,8 +189,10 @@ export interface Checkouts {
   /**
    * Brings a volume to the files of its `checkout`, and saves the local edits that this displaces. A return to earlier
    * files restores their edits. Cheap if the files are there. After an interruption, any request may follow.
+   *
+   * @param onProgress Called every few seconds and at the end, because a large checkout can take minutes
    */
-  apply(request: CheckoutRequest): Promise<void>;
+  apply(request: CheckoutRequest, onProgress?: () => void): Promise<void>;
   /** Reads what {@link Checkouts.savedEdits} needs to know of these volumes. Cheap after the first time, and never throws. */
   load(volumes: readonly string[]): Promise<void>;
   /** The edits that a deployment's releases have displaced from a volume, newest first. */

@@ -19,6 +19,8 @@ export const DESIRED_ENTRY_SCHEMA = 1;
  * agent must not ignore.
  */
 export const DESIRED_ENTRY_SCHEMA_NEWEST = 6;
+/** The schema version that has `init` and `checkout`. */
+export const CHECKOUT_ENTRY_SCHEMA = 6;
 
 /** A schema version that a field needs only if its value meets a condition. */
 interface Need<T> {

@@ -442,7 +442,10 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
     DEPLOYMENT_CONTAINERS_MAX,
   ),
   savedEdits: optional(
-    list(object({ volume: editPath, path: editPath, copy: editPath, savedAt: instant }), SAVED_EDITS_NAMED_MAX),
+    list(
+      object({ volume: editPath, path: editPath, copy: editPath, copyVolume: optional(editPath), savedAt: instant }),
+      SAVED_EDITS_NAMED_MAX,
+    ),
   ),
   moreSavedEdits: optional(integer(1)),
   excusedExitAt: optional(instant),
@@ -538,8 +541,10 @@ export type DeploymentStatus = {
     readonly volume: string;
     /** The file's path in that volume. */
     readonly path: string;
-    /** The path of the saved copy in every container that has the checkout. */
+    /** The path of the saved copy in every container that has the checkout, or else in `copyVolume`. */
     readonly copy: string;
+    /** The volume that holds the copy. Set only if no container of the deployment has the checkout any more. */
+    readonly copyVolume?: string;
     /** When the release displaced the edit, by the device's clock. */
     readonly savedAt: string;
   }[];

@@ -279,6 +279,7 @@ Deno.test("workloadAdvice() names the setting, agent, manifest or secret to fix"
       false,
     ],
     ["UnknownWorkload", "upgrade its agent: fleetctl apply -f RELEASE.yaml", false],
+    ["FeatureMissing", "for init: on the device, as root: install the package catatonit", false],
     [
       "InvalidWorkload",
       "find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml",

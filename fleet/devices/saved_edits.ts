@@ -21,19 +21,25 @@ export function savedEditsSection(
     savedEdits.map((edit): Row => ({ ...edit, deployment: name }))
   );
   const more = statuses.reduce((sum, { moreSavedEdits = 0 }) => sum + moreSavedEdits, 0);
-  const [first] = rows;
-  if (first === undefined) return [];
+  if (rows.length === 0) return [];
   const table = tableBlock(rows, [
     { title: "DEPLOYMENT", cell: ({ deployment }) => deployment },
-    { title: "COPY", cell: ({ copy }) => copy },
+    { title: "COPY", cell: ({ copy, copyVolume }) => copyVolume === undefined ? copy : `${copyVolume}:${copy}` },
     { title: "SAVED", optional: 1, cell: ({ savedAt }) => ageOf(savedAt, nowMs) },
   ]);
-  const container = `${first.deployment}/${readerOf(first, deployments) ?? "CONTAINER"}`;
+  const readable = rows.find(({ copyVolume }) => copyVolume === undefined);
+  const unmounted = new Set(rows.flatMap(({ copyVolume }) => copyVolume ?? []));
   const lines = [
     ...more > 0 ? [`The same folders hold ${counted(more, "older edit")}.`] : [],
-    `To fetch one: ${shell`fleetctl exec ${deviceId} ${container} -- cat ${first.copy}`}`,
+    ...readable ? [`To fetch one: ${fetchCommand(deviceId, readable, deployments)}`] : [],
+    ...[...unmounted].map((volume) => `To read ${volume}, mount that volume in a rescue deployment.`),
   ];
   return [section("Saved edits", table, { lines })];
+}
+
+function fetchCommand(deviceId: string, row: Row, deployments: readonly FleetDeployment[]): string {
+  const container = `${row.deployment}/${readerOf(row, deployments) ?? "CONTAINER"}`;
+  return `${shell`fleetctl exec ${deviceId} ${container} -- cat ${row.copy}`}`;
 }
 
 /** The name of a container that can read an edit's copy. A job has usually ended, so it is the last choice. */

@@ -24,4 +24,11 @@ Deno.test("a device's description lists its saved edits, and fetches one from a 
     "The same folders hold 2 older edits.",
     "To fetch one: fleetctl exec till-1 shop/editor -- cat '/.saved-edits/site/2/my flows'",
   ]);
+  const unmounted = { volume: "site", path: "/flows", copy: "/2/flows", copyVolume: "site.saved-edits", savedAt };
+  assertEquals(shown({ ...plain, savedEdits: [unmounted] }), [
+    "shop",
+    "site.saved-edits:/2/flows",
+    "60s",
+    "To read site.saved-edits, mount that volume in a rescue deployment.",
+  ]);
 });

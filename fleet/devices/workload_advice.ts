@@ -39,7 +39,8 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   PackageMissing: { steps: ["on the device, as root: install those packages", NOT_A_TARGET] },
   FeatureMissing: {
     steps: [
-      "on the device, as root: upgrade Podman, or add cgroup_enable=memory to the kernel's command line; then reboot",
+      "for init: on the device, as root: install the package catatonit",
+      "otherwise, on the device, as root: upgrade Podman, or add cgroup_enable=memory to the kernel's command line; then reboot",
       "or remove that field from the manifest",
     ],
   },

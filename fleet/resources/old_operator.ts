@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { entrySchemaOf } from "../../contracts/deployments/entry_schema.ts";
+import { CHECKOUT_ENTRY_SCHEMA, entrySchemaOf } from "../../contracts/deployments/entry_schema.ts";
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import { CHANGE_WINDOW_V1, ENTRY_SCHEMA_V6 } from "../../contracts/resources/operator_info.ts";
 import { REBOOT_V1 } from "../../contracts/updater/reboot.ts";
@@ -58,7 +58,7 @@ export async function droppedFieldsProblem(
   { podmanV0 }: FleetDeploymentSpec,
   fleet: Operator,
 ): Promise<{ text: string; isCertain: boolean } | undefined> {
-  if (entrySchemaOf(podmanV0) < 6) return undefined;
+  if (entrySchemaOf(podmanV0) < CHECKOUT_ENTRY_SCHEMA) return undefined;
   const hasFields = await hasOperatorCapability(fleet, ENTRY_SCHEMA_V6);
   if (hasFields) return undefined;
   const isCertain = hasFields === false;

@@ -174,7 +174,7 @@ export class FakeCheckoutStorage implements CheckoutStorage {
     const describe = (at: Location, node: FakeNode): Found => {
       const { owner } = node;
       if (node.kind === "file") return { kind: "file", owner, sha256: sha256Hex(node.text) };
-      if (node.kind === "link") return { kind: "other", owner };
+      if (node.kind === "link") return { kind: "other", owner, stamp: LINK };
       const files = volume.below(at).filter((key) => volume.nodes.get(key)?.kind !== "folder");
       return { kind: "folder", owner, files: Math.min(files.length, COUNTED_FILES_MAX) };
     };

@@ -20,6 +20,7 @@ import { LABELS } from "../../agent/workloads/container_labels.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
 import { FakeAddresses } from "./fake_addresses.ts";
 import { FakeCheckoutStorage } from "./fake_checkout_storage.ts";
+import { FakeClock } from "./fake_clock.ts";
 import { FakeNetworking } from "./fake_networking.ts";
 
 interface Made {
@@ -119,7 +120,7 @@ export class FakeEngine implements ContainerEngine {
   }
 
   #newCheckouts(): VolumeCheckouts {
-    return new VolumeCheckouts(this.volumeFiles, { nowMs: () => this.#tick() * 1_000 });
+    return new VolumeCheckouts(this.volumeFiles, Object.assign(new FakeClock(), { nowMs: () => this.#tick() * 1_000 }));
   }
 
   async version(signal?: AbortSignal): Promise<string> {

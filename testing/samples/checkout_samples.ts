@@ -27,10 +27,10 @@ export function siteWith(files: Files | undefined, more: Partial<Volume> = {}): 
 /** The request of a release that replaces one in service. */
 export function releaseOf(files: Files | undefined, more: Partial<CheckoutRequest> = {}): CheckoutRequest {
   const container = { deploymentId: SHOP_ID, image: "localhost/app:1", user: undefined, mountPoints: [] };
-  return { volume: siteWith(files), ...container, isWritable: true, replacesProven: true, ...more };
+  return { volume: siteWith(files), ...container, isWritable: true, failure: undefined, ...more };
 }
 
 /** The request that undoes a failed release. */
-export function rollbackTo(files: Files | undefined): CheckoutRequest {
-  return releaseOf(files, { replacesProven: false });
+export function rollbackTo(files: Files | undefined, failure: CheckoutRequest["failure"] = "trial"): CheckoutRequest {
+  return releaseOf(files, { failure });
 }

@@ -7,6 +7,7 @@
  */
 import { existsSync } from "node:fs";
 import { object } from "../../../contracts/core/codec.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import { DiskFullError, engineError } from "../engine_error.ts";
 import { anyString } from "./podman_answers.ts";
 import { decodeAnswer, type PodmanApi } from "./podman_api.ts";
@@ -27,6 +28,8 @@ export interface FileEdit {
   readonly file?: string;
   /** Additional fields of Podman's create request, such as a network namespace to join. */
   readonly settings?: Readonly<Record<string, unknown>>;
+  /** How long each request may take, the wait for the script among them, in ms. Defaults to the API's limit. */
+  readonly timeoutMs?: number;
 }
 
 export class FileEditor {
@@ -47,7 +50,7 @@ export class FileEditor {
    */
   run(what: string, edit: FileEdit): Promise<void> {
     const post = (path: string, status: number, body?: unknown) =>
-      this.#api.expect({ what, method: "POST", path, body }, [status]);
+      this.#api.expect({ what, method: "POST", path, body, ...defined({ timeoutMs: edit.timeoutMs }) }, [status]);
     return this.#container.use(what, async (path) => {
       const root = await post("/libpod/volumes/create", 201, { Name: EDITOR });
       const { Mountpoint } = decodeAnswer(what, object({ Mountpoint: anyString }), root);

@@ -1,6 +1,5 @@
 /**
- * Decides what a volume's history restores, what it gains from a checkout, and what it forgets. This module does no
- * I/O.
+ * Decides what a volume's history restores, and what it gains from a checkout. This module does no I/O.
  *
  * @module
  */
@@ -14,15 +13,14 @@ import {
   copyOf,
   type Entry,
   type Generation,
-  idOf,
   isBelow,
+  MIXED,
+  type Release,
   type Step,
   type Tree,
 } from "./record.ts";
+import { retained } from "./retention.ts";
 import type { Location, Survey } from "./storage.ts";
-
-/** For how many releases all displaced files are kept. */
-const RELEASES_KEPT = 5;
 
 /** What an earlier checkout has found at a path. */
 export interface Former {
@@ -34,16 +32,56 @@ export interface Former {
  * What to bring back at each path if the volume returns to a tree that it has had. Empty for any other tree, even if
  * some of its files are old ones: the release then wins.
  */
-export function formerContents(history: readonly Generation[], tree: Tree): Map<string, Former> {
-  const proven = history.filter(({ isRejected }) => !isRejected);
-  const id = idOf(tree);
-  const departure = proven.findLastIndex(({ from }) => from === id);
+export function formerContents(record: CheckoutRecord, { tree, treeId }: Release): Map<string, Former> {
+  if (record.treeId === treeId) return new Map();
+  const generations = sinceDeparture(record.history, treeId);
+  const departure = generations[0]?.number ?? 0;
+  // What another return has brought back meanwhile keeps its place in the order.
+  const firstOf = (numbers: readonly number[] = []) => numbers.find((number) => number >= departure);
+  const displacedIn = ({ entry, number }: Former) => firstOf(entry.earlier) ?? number;
+  const candidates = generations
+    .flatMap(({ entries, number }) => entries.filter(isRestorable).map((entry) => ({ number, entry })))
+    .sort((one, other) => displacedIn(one) - displacedIn(other));
   const formers = new Map<string, Former>();
-  for (const { entries, number } of departure < 0 ? [] : proven.slice(departure)) {
-    const matching = entries.filter(({ path, version }) => version === tree[path] && !formers.has(path));
-    for (const entry of matching) formers.set(entry.path, { number, entry });
+  for (const [path, atPath] of Map.groupBy(candidates, ({ entry }) => entry.path)) {
+    const former = formerAmong(atPath, tree[path], record.tree[path]);
+    if (former === undefined) continue;
+    const inPlace = record.tree[path] === tree[path] ? firstOf(record.restored[path]?.earlier) : undefined;
+    const isBackAlready = inPlace !== undefined && inPlace < displacedIn(former);
+    if (!isBackAlready) formers.set(path, former);
   }
   return new Map([...formers].filter(([path]) => path in tree || !isInTheWay(path, tree, formers)));
+}
+
+function isRestorable({ failure }: Entry): boolean {
+  return failure === undefined;
+}
+
+/** The generations since a tree was last in service. If that is forgotten, those since a return to it has failed. */
+function sinceDeparture(history: readonly Generation[], treeId: string): Generation[] {
+  const departures = history.filter(({ from }) => from === treeId);
+  const departure = departures.findLast(({ isRejected }) => !isRejected) ??
+    departures.find(({ entries }) => entries.some(isRestorable));
+  return departure === undefined ? [] : history.slice(history.indexOf(departure));
+}
+
+/**
+ * Finds what a path held while it had the `wanted` version. A file that was left in place went on under another version,
+ * and a later checkout may have displaced it.
+ *
+ * @param atPath The path's entries, oldest first
+ */
+function formerAmong(
+  atPath: readonly Former[],
+  wanted: string | undefined,
+  shipped: string | undefined,
+): Former | undefined {
+  const first = atPath.find(({ entry }) => entry.version === wanted);
+  if (first?.entry.kind !== "left") return first;
+  const { leftAs } = first.entry;
+  const displaced = atPath.slice(atPath.indexOf(first))
+    .find(({ entry }) => entry.kind !== "left" && [wanted, leftAs].includes(entry.version));
+  return displaced ?? (shipped === leftAs ? first : undefined);
 }
 
 /** Whether restoring something at a path that `tree` does not ship would keep one of the tree's files out. */
@@ -86,44 +124,26 @@ export function afterCompletion(record: CheckoutRecord): CheckoutRecord {
 }
 
 function advance({ pending, ...record }: CheckoutRecord, progressOf: (step: Step) => Progress): CheckoutRecord {
-  const begun = (pending?.steps ?? []).filter((step) => progressOf(step) !== "untouched");
-  if (pending === undefined || begun.length === 0) return record;
+  if (pending === undefined) return record;
+  const { generation, steps } = pending;
+  const begun = steps.filter((step) => progressOf(step) !== "untouched");
   const done = begun.filter((step) => progressOf(step) === "done");
+  const isComplete = done.length === steps.length;
+  if (begun.length === 0 && !isComplete) return record;
   const versions = begun.map((step) => [step.entry.path, done.includes(step) ? step.version : CLEARED]);
+  const restored = begun.map((step) => [step.entry.path, done.includes(step) ? step.restores : undefined]);
   const isUndone = (number: number, { path }: Entry) =>
     done.some(({ entry, undoes }) => undoes === number && entry.path === path);
-  // A generation without entries stays, because the rest of an interrupted return must still recognize its tree.
-  const earlier = record.history.map((one) => withEntries(one, (entry) => !isUndone(one.number, entry)));
+  const earlier = record.history.map((one) => {
+    return { ...one, entries: one.entries.filter((entry) => !isUndone(one.number, entry)) };
+  });
   return {
     ...record,
     tree: defined({ ...record.tree, ...Object.fromEntries(versions) }),
-    isRestored: done.some(({ undoes }) => undoes !== undefined),
-    history: [...earlier, { ...pending.generation, entries: begun.map(({ entry }) => entry) }],
+    treeId: isComplete ? generation.to : MIXED,
+    restored: defined({ ...record.restored, ...Object.fromEntries(restored) }),
+    history: [...earlier, { ...generation, entries: begun.map(({ entry }) => entry) }],
   };
-}
-
-/** Keeps the generations of the last {@link RELEASES_KEPT} releases, and each path's latest edit. */
-function retained(history: readonly Generation[]): Generation[] {
-  const useful = history.map((one) => withEntries(one, ({ kind }) => !one.isRejected || kind === "edit"))
-    .filter(({ entries }) => entries.length > 0);
-  const releaseOf = ({ from, isRejected, to }: Generation) => isRejected ? from : to;
-  const releases = new Set<string>();
-  const failures = new Set<string>();
-  const edited = new Set<string>();
-  const editedInService = new Set<string>();
-  const newestFirst = useful.toReversed().map((one) => {
-    releases.add(releaseOf(one));
-    // A device retries a failed release for ever, so only the last try counts.
-    const isRetried = one.isRejected && failures.has(one.from);
-    const isRecent = releases.size <= RELEASES_KEPT && !isRetried;
-    // What a failed release has written must not push out the edit that a person made before.
-    const later = one.isRejected ? edited : editedInService;
-    const kept = withEntries(one, ({ kind, path }) => isRecent || kind === "edit" && !later.has(path));
-    if (one.isRejected) failures.add(one.from);
-    for (const { path } of editsOf(one)) for (const paths of [edited, later]) paths.add(path);
-    return kept;
-  });
-  return newestFirst.filter(({ entries }) => entries.length > 0).reverse();
 }
 
 /** The edits that are saved for a volume, newest first. */
@@ -141,8 +161,4 @@ function editsOf({ entries }: Generation): Entry[] {
 
 function copiesOf({ entries, number }: Generation): Location[] {
   return entries.flatMap((entry) => copyOf(number, entry) ?? []);
-}
-
-function withEntries(generation: Generation, isKept: (entry: Entry) => boolean): Generation {
-  return { ...generation, entries: generation.entries.filter(isKept) };
 }

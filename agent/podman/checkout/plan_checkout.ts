@@ -22,10 +22,10 @@ import { afterCompletion } from "./history.ts";
 import { planSteps } from "./plan_steps.ts";
 import {
   type CheckoutRecord,
-  idOf,
   inData,
   inStaging,
   ORIGINALS,
+  type Release,
   ROOT_OWNER,
   STAGING,
   type Step,
@@ -34,9 +34,8 @@ import {
 import type { Location, Operation, Survey } from "./storage.ts";
 
 /** A request with its files unpacked. */
-export interface Goal extends CheckoutRequest {
+export interface Goal extends CheckoutRequest, Release {
   readonly files: readonly ContainerFile[];
-  readonly tree: Tree;
 }
 
 function declaredOwnerOf({ volume: { gid, uid } }: CheckoutRequest): string | undefined {
@@ -52,7 +51,7 @@ export function needsImageOwner({ lacksOwner }: CheckoutRecord, goal: CheckoutRe
 /** Whether a checkout would change nothing. */
 export function isReached(record: CheckoutRecord | undefined, goal: Goal): boolean {
   const isOurs = record?.deploymentId === goal.deploymentId;
-  const hasTree = isOurs && record.pending === undefined && idOf(record.tree) === idOf(goal.tree);
+  const hasTree = isOurs && record.pending === undefined && record.treeId === goal.treeId;
   // A deployment that drops its checkout takes its files out again. Others may mount the volume as it is.
   if (goal.volume.checkout === undefined) return !isOurs || hasTree;
   return hasTree && record.declaredOwner === declaredOwnerOf(goal) && !needsImageOwner(record, goal);
@@ -73,9 +72,17 @@ export function planCheckout(record: CheckoutRecord, goal: Goal, { imageOwner, n
   const chosenOwner = declaredOwner ?? imageOwner;
   const owner = chosenOwner ?? survey.found.get("data")?.owner ?? ROOT_OWNER;
   const number = Math.max(record.lastNumber, survey.lastNumber) + 1;
-  const steps = planSteps(record, goal.tree, survey, number, goal.isWritable);
-  const isRejected = !goal.replacesProven && !record.isRestored && record.deploymentId === deploymentId;
-  const generation = { number, from: idOf(record.tree), to: idOf(goal.tree), at: now, isRejected, entries: [] };
+  // The files of another deployment have no part in this one's failure.
+  const failure = record.deploymentId === deploymentId ? goal.failure : undefined;
+  const steps = planSteps(record, { ...goal, failure }, survey, number);
+  const generation = {
+    number,
+    from: record.treeId,
+    to: goal.treeId,
+    at: now,
+    isRejected: failure !== undefined,
+    entries: [],
+  };
   const during: CheckoutRecord = {
     ...record,
     deploymentId,

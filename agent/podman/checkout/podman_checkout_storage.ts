@@ -18,6 +18,7 @@ import { decodeAnswer, type PodmanApi } from "../api/podman_api.ts";
 import { ScratchContainer } from "../api/scratch_container.ts";
 import type { ContainerFiles } from "../containers/container_files.ts";
 import { engineReference } from "../containers/spec_generator.ts";
+import type { Room } from "../disk/disk_space.ts";
 import type { WithRoom } from "../disk/reserve_loans.ts";
 import { engineError } from "../engine_error.ts";
 import type { CheckoutRequest } from "../port.ts";
@@ -30,6 +31,13 @@ const STATE_FOLDER = "fleet-checkout";
 const COPIED_LIST = "fleet-copied";
 /** The name of the temporary container, and of its volume, that shows which owner an image gives a volume. */
 const OWNER_PROBE = "fleet-volume-owner";
+/** How long a script may take, in ms. It starts several programs for each file, and syncs a disk that may be slow. */
+const SCRIPT_MAX_MS = 15 * 60_000;
+/**
+ * The room for the largest rollback. Its two records pass through Podman's secrets and the editor's container, and it
+ * may have to create a folder for each file.
+ */
+const CHECKOUT_ROOM: Room = { bytes: 4 * 1_024 * 1_024, inodes: 384 };
 
 const inspectedVolume = object({
   Mountpoint: anyString,
@@ -60,7 +68,7 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
   }
 
   withRoom<T>(work: () => Promise<T>): Promise<T> {
-    return this.#parts.withRoom(work);
+    return this.#parts.withRoom(work, { room: CHECKOUT_ROOM });
   }
 
   async readRecord(volume: string): Promise<string | undefined> {
@@ -132,7 +140,12 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
   async #run(volume: string, areas: Areas, edit: FileEdit): Promise<void> {
     const args = [inEditor(areas.state, areas), ...edit.args ?? []];
     try {
-      await this.#parts.editor.run(whatOf(volume), { ...edit, args, file: volumesFolderOf(areas) });
+      await this.#parts.editor.run(whatOf(volume), {
+        ...edit,
+        args,
+        file: volumesFolderOf(areas),
+        timeoutMs: SCRIPT_MAX_MS,
+      });
     } catch (error) {
       this.#mayHaveLeftover = true;
       if (!isFleetError(error, "E_ENGINE_REFUSED")) throw error;
@@ -249,7 +262,7 @@ function parseSurvey(volume: string, answer: string, locations: readonly Locatio
     const [kind, owner = "", detail = "", isCopied] = lines[index]?.split(" ") ?? [];
     if (kind === "file") found.set(at, { kind, owner, sha256: detail });
     else if (kind === "folder") found.set(at, { kind, owner, files: Number(detail) });
-    else if (kind === "other") found.set(at, { kind, owner });
+    else if (kind === "other") found.set(at, { kind, owner, stamp: detail });
     else if (kind !== "absent") throw unexpectedAnswer(volume);
     if (isCopied === "yes") copied.add(at);
   }

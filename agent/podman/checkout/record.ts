@@ -26,12 +26,24 @@ import type { Found, Location } from "./storage.ts";
 const DIGEST_CHARS = 24;
 const ANY_NUMBER = Number.MAX_SAFE_INTEGER;
 const word = text({ what: "text", maxChars: 4_096 });
+const numbers = list(integer(1), ANY_NUMBER);
 const location = (value: unknown, path: string) => word(value, path) as Location;
 
 /** The version of each shipped file, by its path in the volume, such as `/conf/app.conf`. */
 export type Tree = Readonly<Record<string, string>>;
 /** The version of a path that an interrupted checkout has cleared, and not yet filled. It equals no other version. */
 export const CLEARED = "cleared";
+/** In place of a tree's ID: the volume has no checkout. An empty tree is a checkout, and has another ID. */
+export const NO_CHECKOUT = "none";
+/** In place of a tree's ID: a checkout was interrupted, so the volume is between two trees. */
+export const MIXED = "mixed";
+
+/** What a volume has, or is to have. */
+export interface Release {
+  readonly tree: Tree;
+  /** The result of {@link idOf}, {@link NO_CHECKOUT} or {@link MIXED}. */
+  readonly treeId: string;
+}
 
 /** What a checkout has found at a path that it changed. */
 const entry = object({
@@ -46,6 +58,14 @@ const entry = object({
    * - `left`: A file that was copied from Docker. It stayed in place.
    */
   kind: oneOf(["edit", "original", "absent", "covered", "left"]),
+  /** For `left`: the version that was shipped at the path afterwards, if any. */
+  leftAs: optional(word),
+  /** Set for an `edit` that is a folder. */
+  isFolder: optional(flag),
+  /** Set if a release that then failed has put it there. It is never restored. */
+  failure: optional(oneOf(["trial", "crashes"])),
+  /** If a return has brought it back: the numbers of the generations that had displaced it before, oldest first. */
+  earlier: optional(numbers),
 });
 export type Entry = Decoded<typeof entry>;
 
@@ -56,11 +76,14 @@ const generation = object({
   from: word,
   to: word,
   at: instant,
-  /** Whether the release that left had failed. Its edits are saved, but never restored. */
+  /** Whether the release that left had failed. */
   isRejected: flag,
   entries: list(entry, ANY_NUMBER),
 });
 export type Generation = Decoded<typeof generation>;
+
+/** What a return has brought back: its {@link stampOf}, and the `earlier` of the entry that will displace it again. */
+const restoredContent = object({ stamp: word, earlier: numbers });
 
 /** How a checkout changes one path: it clears the path, and later fills it. */
 const step = object({
@@ -73,6 +96,7 @@ const step = object({
   fillsFrom: optional(location),
   /** The number of the generation whose entry for the path the step undoes. */
   undoes: optional(integer(1)),
+  restores: optional(restoredContent),
 });
 export type Step = Decoded<typeof step>;
 
@@ -80,8 +104,9 @@ const checkoutRecord = object({
   schema: integer(1, 1),
   deploymentId: word,
   tree: map(word, word, ANY_NUMBER),
-  /** Whether the tree came back with its edits, which a failed trial must then not turn into rejected ones. */
-  isRestored: flag,
+  treeId: word,
+  /** The paths whose last change was a return. */
+  restored: map(word, restoredContent, ANY_NUMBER),
   /** The owner that the volume's `uid` and `gid` asked for. */
   declaredOwner: optional(word),
   /** The owner of the shipped files. There are several while it changes. */
@@ -103,7 +128,7 @@ export const ROOT_OWNER = "0:0";
 /** The record of a volume before its first checkout. */
 export function firstRecord(deploymentId: string, root: Found | undefined): CheckoutRecord {
   const lacksOwner = root?.kind === "folder" && root.files === 0 && root.owner === ROOT_OWNER;
-  const empty = { tree: {}, isRestored: false, lastNumber: 0, history: [], expired: [] };
+  const empty = { tree: {}, treeId: NO_CHECKOUT, restored: {}, lastNumber: 0, history: [], expired: [] };
   return { schema: 1, deploymentId, owners: [ROOT_OWNER], lacksOwner, ...empty };
 }
 
@@ -134,6 +159,12 @@ export function idOf(tree: Tree): string {
 /** Whether `found` is a file with the content of a shipped version. */
 export function hasContentOf(found: Found | undefined, version: string | undefined): boolean {
   return found?.kind === "file" && version?.startsWith(`${found.sha256.slice(0, DIGEST_CHARS)}:`) === true;
+}
+
+/** Changes when a program changes a file. A folder's never does, because it may hold data of any age. */
+export function stampOf(found: Found | undefined): string {
+  if (found?.kind === "file") return found.sha256.slice(0, DIGEST_CHARS);
+  return found?.kind === "other" ? found.stamp : found?.kind ?? "absent";
 }
 
 export const STAGING: Location = "state/staged";

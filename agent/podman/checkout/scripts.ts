@@ -29,12 +29,13 @@ exit 1`;
  */
 export const SURVEY_SCRIPT = scriptOf(`describe() {
   is_direct "$1" && has "$1" || { echo absent; return; }
-  owner=$(stat -c %u:%g "$1") || return
-  kind=other detail=- copied=no
+  facts=$(stat -c '%u:%g %s %.9Y' "$1") || return
+  owner=\${facts%% *} size=\${facts#* }; size=\${size% *}
+  kind=other detail=$size@\${facts##* } copied=no
   if [ -L "$1" ]; then :
   elif [ -d "$1" ]; then
     kind=folder detail=$(find "$1" ! -type d -printf . | head -c ${COUNTED_FILES_MAX} | wc -c)
-  elif [ -f "$1" ] && [ "$(stat -c %s "$1")" -le ${GZIP_FILE_MAX_BYTES} ]; then
+  elif [ -f "$1" ] && [ "$size" -le ${GZIP_FILE_MAX_BYTES} ]; then
     kind=file detail=$(sha256sum <"$1") || return
   fi
   if [ -f "$list" ] && grep -qzxF -e ".\${1#"$data"}" "$list"; then copied=yes; fi

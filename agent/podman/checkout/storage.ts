@@ -21,8 +21,8 @@ export type Found =
   | { readonly kind: "file"; readonly owner: string; readonly sha256: string }
   /** `files` counts everything below the folder except folders, up to {@link COUNTED_FILES_MAX}. */
   | { readonly kind: "folder"; readonly owner: string; readonly files: number }
-  /** A link, a large file or a special file. */
-  | { readonly kind: "other"; readonly owner: string };
+  /** A link, a large file or a special file. `stamp` changes when it is written or replaced. */
+  | { readonly kind: "other"; readonly owner: string; readonly stamp: string };
 
 /** More than any release ships. */
 export const COUNTED_FILES_MAX = 1_000;

@@ -5,6 +5,7 @@
  * @module
  */
 import { isFleetError } from "../../../contracts/core/errors.ts";
+import { pause } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { Mutex } from "../../../lib/mutex.ts";
 import { checkoutFilesOf } from "../../../lib/packed_files.ts";
@@ -13,26 +14,53 @@ import type { CheckoutRequest, Checkouts, SavedEdit } from "../port.ts";
 import { afterInterruption, evidenceOf, savedEditsOf } from "./history.ts";
 import { foldersOf, type Goal, isReached, making, needsImageOwner, planCheckout, recording } from "./plan_checkout.ts";
 import { locationsToSurvey } from "./plan_steps.ts";
-import { type CheckoutRecord, firstRecord, inData, parseRecord, ROOT_OWNER, treeOf } from "./record.ts";
+import {
+  type CheckoutRecord,
+  firstRecord,
+  idOf,
+  inData,
+  NO_CHECKOUT,
+  parseRecord,
+  ROOT_OWNER,
+  treeOf,
+} from "./record.ts";
 import type { CheckoutStorage, Operation } from "./storage.ts";
+
+/** How often a checkout reports that it is still at work, in ms. */
+const PROGRESS_MS = 10_000;
 
 export class VolumeCheckouts implements Checkouts {
   readonly #storage: CheckoutStorage;
-  readonly #clock: Pick<Clock, "nowMs">;
+  readonly #clock: Clock;
   /** A rollback runs beside the workload loop, and both check out. */
   readonly #mutex = new Mutex();
   /** The record of each volume, as it was last read. */
   readonly #records = new Map<string, CheckoutRecord | undefined>();
 
-  constructor(storage: CheckoutStorage, clock: Pick<Clock, "nowMs">) {
+  constructor(storage: CheckoutStorage, clock: Clock) {
     this.#storage = storage;
     this.#clock = clock;
   }
 
-  async apply(request: CheckoutRequest): Promise<void> {
+  async apply(request: CheckoutRequest, onProgress = () => {}): Promise<void> {
+    const ended = new AbortController();
+    const reporting = this.#reportProgress(onProgress, ended.signal);
+    await Promise.all([this.#apply(request).finally(() => ended.abort()), reporting]);
+  }
+
+  /** Every request to Podman has a time limit, so these reports cannot hide a hang for ever. */
+  async #reportProgress(onProgress: () => void, ended: AbortSignal): Promise<void> {
+    while (!ended.aborted) {
+      await pause(this.#clock, PROGRESS_MS, ended);
+      onProgress();
+    }
+  }
+
+  async #apply(request: CheckoutRequest): Promise<void> {
     const { checkout, source } = request.volume;
     const files = checkoutFilesOf(checkout ?? {});
-    const goal = { ...request, files, tree: treeOf(files) };
+    const tree = treeOf(files);
+    const goal = { ...request, files, tree, treeId: checkout === undefined ? NO_CHECKOUT : idOf(tree) };
     await this.#mutex.runExclusive(async () => {
       const record = await this.#read(source).catch((error) => {
         // Most volumes have never had a checkout, and must not depend on one.
@@ -45,7 +73,7 @@ export class VolumeCheckouts implements Checkouts {
   }
 
   async #reach(goal: Goal): Promise<void> {
-    const { deploymentId, tree, volume: { source } } = goal;
+    const { deploymentId, volume: { source } } = goal;
     const stored = await this.#read(source);
     const holder = stored?.deploymentId ?? deploymentId;
     if (holder !== deploymentId && await this.#storage.isHeldBy(source, holder)) {
@@ -55,7 +83,7 @@ export class VolumeCheckouts implements Checkouts {
       );
     }
     const settled = stored?.pending === undefined ? stored : await this.#settle(source, stored);
-    const survey = await this.#storage.survey(source, locationsToSurvey(settled, tree));
+    const survey = await this.#storage.survey(source, locationsToSurvey(settled, goal));
     const record = settled ?? firstRecord(deploymentId, survey.found.get("data"));
     const imageOwner = needsImageOwner(record, goal) ? await this.#storage.imageOwner(goal) : undefined;
     const now = new Date(this.#clock.nowMs()).toISOString();

@@ -1,6 +1,8 @@
 /** Checkouts on the fake storage: power cuts, a full disk, and the rules of returns. */
 import { assert, assertEquals, assertRejects } from "@std/assert";
+import { systemClock } from "../../../lib/deadline.ts";
 import { FakeCheckoutStorage } from "../../../testing/fakes/fake_checkout_storage.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import {
   EMPTY_FOLDER,
   type Files,
@@ -61,7 +63,7 @@ class Device {
   }
 
   #agent(): VolumeCheckouts {
-    return new VolumeCheckouts(this.storage, { nowMs: () => 0 });
+    return new VolumeCheckouts(this.storage, systemClock);
   }
 }
 
@@ -141,22 +143,29 @@ Deno.test("a first checkout that a power cut interrupts keeps the copied files, 
   });
   const first = releaseOf(OLD, { user: "1000:70" });
   await afterEachCut(async () => new Device(), first, async ({ volume, storage }, where) => {
-    await new VolumeCheckouts(storage, { nowMs: () => 0 }).apply(first);
+    await new VolumeCheckouts(storage, systemClock).apply(first);
     const owners = ["data", ...volume.below("data")].map((at) => volume.nodes.get(at)?.owner);
     assertEquals(new Set(owners), new Set(["1000:70"]), where);
   });
 });
 
+/** Seeded draws of numbers, of items, and of trees that have some of `paths`. */
+function drawsOf(seed: number, paths: string[]) {
+  const random = seededRandom(seed);
+  const pick = <T>(items: readonly T[]) => items[Math.floor(random() * items.length)] as T;
+  const tree = (text?: string): Files => {
+    const some = paths.filter(() => random() < 0.5);
+    const files = some.filter((path) => !some.some((other) => path.startsWith(`${other}/`)));
+    return Object.fromEntries(files.map((path) => [path, text ?? pick(["1", "2"])]));
+  };
+  return { pick, random, tree };
+}
+
 Deno.test("random releases, edits and power cuts lose no edit, and end with the release's files", async () => {
   const paths = ["a", "b", "d", "d/a", "d/b", "d/e", "d/e/a"];
   for (let seed = 0; seed < 400; seed++) {
-    const random = seededRandom(seed);
-    const pick = <T>(items: readonly T[]) => items[Math.floor(random() * items.length)] as T;
-    const trees = [0, 1, 2].map(() => {
-      const some = paths.filter(() => random() < 0.5);
-      const files = some.filter((path) => !some.some((other) => path.startsWith(`${other}/`)));
-      return Object.fromEntries(files.map((path) => [path, pick(["1", "2"])]));
-    });
+    const { pick, random, tree } = drawsOf(seed, paths);
+    const trees = [tree(), tree(), tree()];
     const device = new Device();
     const written: string[] = [];
     const write = (path: string, text: string) => {
@@ -247,7 +256,7 @@ Deno.test("an undo that fails at first restores the edits at its next try", asyn
   assertEquals(device.files, { a: "edit" });
 });
 
-Deno.test("the retries of a failed release keep only the last try's writes, and push out no other copy", async () => {
+Deno.test("the retries of a failed release keep only the first and last try's writes, and push out no other copy", async () => {
   const device = new Device();
   await device.apply(releaseOf({ a: "1" }));
   device.volume.write({ a: "edit" });
@@ -257,7 +266,7 @@ Deno.test("the retries of a failed release keep only the last try's writes, and 
     device.volume.write({ a: `try ${tries}` });
     await device.apply(rollbackTo({ a: "2" }));
   }
-  assertEquals(device.volume.read("saved"), { "2/a": "edit", "42/a": "try 20" });
+  assertEquals(device.volume.read("saved"), { "2/a": "edit", "4/a": "try 1", "42/a": "try 20" });
 });
 
 Deno.test("hundreds of releases leave five originals, and an edit that a release adopts is not reported", async () => {
@@ -284,4 +293,181 @@ Deno.test("a deleted copy gives way to the release's file, and a lost record cos
   device.volume.write({ record: "{" }, "state");
   await device.apply(releaseOf({ a: "2", b: "2" }));
   assertEquals(device.volume.read("saved"), { "4/b": "second", "5/b": "third" });
+});
+
+Deno.test("an edit of a release that has crashed outlasts any number of further failures", async () => {
+  const device = new Device();
+  await device.apply(releaseOf({ a: "1" }));
+  for (const [index, failure] of (["crashes", "crashes", "crashes", "trial", "trial", "trial"] as const).entries()) {
+    await device.apply(releaseOf({ a: "2" }));
+    device.volume.write({ a: `${failure} ${index}` });
+    await device.apply(rollbackTo({ a: "1" }, failure));
+  }
+  assertEquals(await device.namedEdits(), ["crashes 0", "crashes 1", "crashes 2", "trial 3", "trial 5"]);
+});
+
+Deno.test("files that no release has shipped never expire", async () => {
+  const device = new Device();
+  await device.apply(releaseOf({ "d/a": "1", e: "1" }));
+  device.volume.write({ "d/db": "beside a shipped file", "e/db": "in place of a shipped file", f: "in the way" });
+  for (let release = 2; release < 10; release++) {
+    await device.apply(releaseOf({ d: `${release}`, e: `${release}`, f: `${release}` }));
+    device.volume.write({ d: "edit", e: "edit", f: "edit" });
+  }
+  const unshipped = (await device.namedEdits()).filter((text) => text !== "edit");
+  assertEquals(unshipped, ["1", "beside a shipped file", "in place of a shipped file", "in the way"]);
+});
+
+Deno.test("the retry of a failed return restores the edits that it left alone, and not what it tore", async () => {
+  const [first, second] = [{ a: "1", b: "1", c: "1" }, { a: "2", b: "2", c: "2" }];
+  const device = new Device();
+  await device.apply(releaseOf(first), releaseOf(second));
+  device.volume.write({ b: "edit", c: undefined });
+  await device.apply(releaseOf(first), releaseOf(second));
+  for (let tries = 0; tries < 4; tries++) {
+    device.volume.write({ a: "torn" });
+    await device.apply(rollbackTo(first), releaseOf(second));
+    assertEquals(device.files, { a: "2", b: "edit" });
+  }
+});
+
+Deno.test("the retries of a failed return over several releases restore its edit, and do not grow the record", async () => {
+  const [first, last] = [{ a: "1" }, { a: "4" }];
+  const device = new Device();
+  await device.apply(releaseOf(first));
+  device.volume.write({ a: "edit" });
+  await device.apply(releaseOf({ a: "2" }), releaseOf({ a: "1", b: "3" }), releaseOf(last));
+  const sizes = [];
+  for (let tries = 0; tries < 40; tries++) {
+    await device.apply(releaseOf(first));
+    assertEquals(device.files, { a: "edit" });
+    await device.apply(rollbackTo(last));
+    sizes.push((await device.storage.readRecord(SITE))?.length);
+  }
+  assertEquals(sizes.at(-1), sizes[20]);
+});
+
+Deno.test("an empty checkout hides the image's files, and only dropping it brings them back", async () => {
+  const device = new Device();
+  device.volume.write({ "default.conf": "of the image" });
+  await device.apply(releaseOf({ "default.conf": "1" }), releaseOf({}));
+  assertEquals(device.files, {});
+  await device.apply(releaseOf(undefined));
+  assertEquals(device.files, { "default.conf": "of the image" });
+});
+
+Deno.test("a copied file gives way to a release after the first, and is back once the checkout is dropped", async () => {
+  for (const first of [{}, { a: "1" }] as Files[]) {
+    const device = new Device();
+    device.volume.write({ a: "copied" });
+    device.volume.copied.add("data/a");
+    await device.apply(releaseOf(first), releaseOf({ a: "2" }));
+    assertEquals([device.files, await device.namedEdits()], [{ a: "2" }, ["copied"]]);
+    await device.apply(releaseOf(undefined));
+    assertEquals([device.files, await device.namedEdits()], [{ a: "copied" }, []]);
+  }
+});
+
+Deno.test("a return restores the edit of a file that a later release has reverted, unless it has a newer one", async () => {
+  const [first, third] = [{ a: "1", b: "1" }, { a: "1", b: "2" }];
+  const reverted = async () => {
+    const device = new Device();
+    await device.apply(releaseOf(first));
+    device.volume.write({ a: "edit" });
+    await device.apply(releaseOf({ a: "2", b: "1" }), releaseOf(third));
+    return device;
+  };
+  await afterEachCut(reverted, releaseOf(first), async (device, where) => {
+    await device.apply(releaseOf(first));
+    assertEquals(device.files, { a: "edit", b: "1" }, where);
+    await device.apply(rollbackTo(third));
+    assertEquals([device.files, await device.namedEdits()], [third, ["edit"]], where);
+  });
+  const device = await reverted();
+  device.volume.write({ a: "newer" });
+  await device.apply(releaseOf(first));
+  assertEquals([device.files, await device.namedEdits()], [{ a: "newer", b: "1" }, ["edit"]]);
+});
+
+Deno.test("among random releases and failures, a return restores its edits, and a retry no torn file", async () => {
+  const paths = ["a", "b", "c"];
+  for (const seed of [...Array(200).keys(), 551]) {
+    const { pick, random, tree } = drawsOf(seed, paths);
+    const where = `seed ${seed}`;
+    // Four trees are too few for any copy to expire.
+    const trees = [...new Map([tree(), tree(), tree(), tree()].map((one) => [JSON.stringify(one), one])).values()];
+    const device = new Device();
+    const edits: string[] = [];
+    const whenLeft = new Map<Files, Files>();
+    let current = pick(trees);
+    await device.apply(releaseOf(current));
+    for (let round = 0; round < 12; round++) {
+      const path = pick(paths);
+      if (path in current && !device.files[path]?.startsWith("edit") && random() < 0.6) {
+        device.volume.write({ [path]: `edit ${round}` });
+        edits.push(`edit ${round}`);
+      }
+      const [before, next] = [device.files, pick(trees)];
+      if (next === current) continue;
+      whenLeft.set(current, before);
+      await device.apply(releaseOf(next));
+      for (const [path, shipped] of Object.entries(next)) {
+        const [found = "", former] = [device.files[path], whenLeft.get(next)?.[path]];
+        const hasLasted = current[path] === shipped && found === before[path] && found.startsWith("edit");
+        if (former?.startsWith("edit") && !hasLasted) assertEquals(found, former, `${where}, round ${round}`);
+        assert(found === shipped || found.startsWith("edit"), `${where}: ${path} is ${found}`);
+      }
+      if (random() < 0.3) {
+        const changed = paths.filter((path) => device.files[path] === next[path] && next[path] !== current[path]);
+        for (const path of changed.filter((path) => path in next)) device.volume.write({ [path]: "torn" });
+        await device.apply(rollbackTo(current, pick(["trial", "crashes"] as const)));
+        assertEquals(device.files, before, `${where}, rollback ${round}`);
+      } else current = next;
+      const kept = [...Object.values(device.files), ...await device.namedEdits()];
+      assertEquals(edits.filter((edit) => !kept.includes(edit)), [], where);
+    }
+  }
+});
+
+Deno.test("many random releases lose no file that they did not ship, and no path's latest edit", async () => {
+  const paths = ["a", "d", "d/a", "d/e", "d/e/a"];
+  for (let seed = 0; seed < 60; seed++) {
+    const { pick, random, tree } = drawsOf(seed, paths);
+    const where = `seed ${seed}`;
+    const device = new Device();
+    const unshipped = new Set<string>();
+    const latest = new Map<string, string>();
+    let current: Files = {};
+    for (let round = 0; round < 20; round++) {
+      const [before, next] = [device.files, tree(`${round}`)];
+      await device.apply(releaseOf(next));
+      const isRolledBack = random() < 0.3;
+      if (isRolledBack) await device.apply(rollbackTo(current));
+      for (const [path, text] of Object.entries(before).filter(([, text]) => text.startsWith("edit"))) {
+        if (path in current) latest.set(path, text);
+        else unshipped.add(text);
+      }
+      if (!isRolledBack) current = next;
+      const kept = [...Object.values(device.files), ...await device.namedEdits()];
+      assertEquals([...unshipped, ...latest.values()].filter((text) => !kept.includes(text)), [], where);
+      const path = pick([...paths, "d/db"]);
+      const clashes = (other: string) => other.startsWith(`${path}/`) || path.startsWith(`${other}/`);
+      const isFree = !Object.keys(device.files).some(clashes) && !device.files[path]?.startsWith("edit");
+      if (isFree) device.volume.write({ [path]: `edit ${round}` });
+    }
+  }
+});
+
+Deno.test("a checkout that takes minutes keeps reporting progress, and stops when it ends", async () => {
+  const [storage, clock] = [new FakeCheckoutStorage(), new FakeClock()];
+  const slow = Promise.withResolvers<void>();
+  storage.before = () => slow.promise;
+  let reports = 0;
+  const applied = new VolumeCheckouts(storage, clock).apply(releaseOf({ a: "1" }), () => reports++);
+  await clock.advance(180_000);
+  assertEquals(reports, 18);
+  slow.resolve();
+  await applied;
+  await clock.advance(180_000);
+  assertEquals(reports, 19);
 });

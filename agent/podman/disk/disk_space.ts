@@ -51,7 +51,7 @@ export function isSameDisk(one: FileSystemSpace, other: FileSystemSpace): boolea
 /** The free space and inodes that Podman needs to create or start a container, with a margin. */
 export const STEP_ROOM: Room = { bytes: 1_024 * 1_024, inodes: 64 };
 
-/** Whether a disk with this much free room may be too full for Podman to create or start a container. */
-export function isFull(free: Room): boolean {
-  return free.bytes <= STEP_ROOM.bytes || free.inodes <= STEP_ROOM.inodes;
+/** Whether a disk with this much free room may be too full for Podman to do a step that needs `needed`. */
+export function isFull(free: Room, needed = STEP_ROOM): boolean {
+  return free.bytes <= needed.bytes || free.inodes <= needed.inodes;
 }

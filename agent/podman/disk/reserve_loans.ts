@@ -43,6 +43,8 @@ export interface LoanTerms {
    * the agent reserves the space again after the operation.
    */
   readonly leavesRoom?: "on-success" | "on-failure";
+  /** The free room that the operation needs. Defaults to {@link STEP_ROOM}. */
+  readonly room?: Room;
 }
 
 /** Runs `step`. If the disk is full, some of the agent's reserved disk space is freed for the duration of the step. */
@@ -85,8 +87,10 @@ export class ReserveLoans implements AsyncDisposable {
    * Whether the agent would now free reserved disk space for an operation. That requires a full disk, and a reserve
    * larger than `kept`.
    */
-  async wouldLend(kept = NO_ROOM): Promise<boolean> {
-    return this.isDiskFull && (await this.#options.reserve.measure()).bytes > kept.bytes;
+  async wouldLend(kept = NO_ROOM, room = STEP_ROOM): Promise<boolean> {
+    const { reserve } = this.#options;
+    const lacksRoom = this.isDiskFull || isFull(reserve.free(), room);
+    return lacksRoom && (await reserve.measure()).bytes > kept.bytes;
   }
 
   /** Sets disk space aside for a future full disk, or tops that reserve up, if there is room. */
@@ -155,17 +159,17 @@ export class ReserveLoans implements AsyncDisposable {
    *
    * @returns whether space was freed
    */
-  async #lend({ isRoutine }: LoanTerms): Promise<boolean> {
+  async #lend({ isRoutine, room = STEP_ROOM }: LoanTerms): Promise<boolean> {
     const { freezer, log, reserve } = this.#options;
     if (this.#borrowers === 0) await this.#thaw();
     const kept = isRoutine ? HALF_RESERVE : NO_ROOM;
-    if (this.#isDisposed || !await this.wouldLend(kept)) return false;
+    if (this.#isDisposed || !await this.wouldLend(kept, room)) return false;
     log.state("reserve", "the disk is full, so Podman gets reserved space while the containers pause", {}, "warn");
     this.#hasLent = true;
     this.#thawTriesLeft = THAW_TRIES_MAX;
     await freezer.freeze();
     if (this.#borrowers++ === 0) this.#leftFree = reserve.free();
-    await reserve.shrink(STEP_ROOM, kept);
+    await reserve.shrink(room, kept);
     return true;
   }
 

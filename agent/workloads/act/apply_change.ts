@@ -239,7 +239,7 @@ async function tryOut(
   const missing = incoming.filter(({ started }) => started === undefined);
   for (const slot of missing) {
     if (undone.aborted) return false;
-    const create = () => createContainer(slot, successorName(slot.owner), options, !change.isGoingBack);
+    const create = () => createContainer(slot, successorName(slot.owner), options);
     created.set(slot, await runForSlot(slot.key, create));
   }
   if (!hasTrial || incoming.length === 0) return true;

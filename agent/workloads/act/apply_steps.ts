@@ -260,15 +260,9 @@ function requirePlanned<T>(value: T | null | undefined): T {
 /**
  * Creates a container and returns its ID.
  *
- * @param replacesProven Whether the container replaces a workload that was in service, and has not failed
  * @throws {StepFailure} if the creation fails, or a bind mount would expose a protected path of the device
  */
-export async function createContainer(
-  slot: SlotPlan,
-  name: string,
-  options: ApplyOptions,
-  replacesProven = false,
-): Promise<string> {
+export async function createContainer(slot: SlotPlan, name: string, options: ApplyOptions): Promise<string> {
   const { imageId, owner, wanted } = slot;
   const { engine, exposedBinds, identities, onProgress, secrets, survey } = options;
   for (const { source, type } of wanted?.volumes ?? []) {
@@ -280,7 +274,7 @@ export async function createContainer(
   await callEngine("create", () => secrets.provide(container));
   // The files come before the container, because a boot starts a created container without the agent. During a
   // rehearsal, the old containers still use their files.
-  if (!isRehearsal(owner)) await callEngine("create", () => checkOut(slot, replacesProven, options));
+  if (!isRehearsal(owner)) await callEngine("create", () => checkOut(slot, options));
   const create = (image: string) =>
     identities.create(owner, container, (identity) => {
       const spec = containerSpec(container, owner, name, identity);
@@ -306,7 +300,7 @@ export async function startContainer(
   const { downtimes, identities } = options;
   try {
     // A rollback can start an old container that was kept.
-    await callEngine("start", () => checkOut(slot, false, options));
+    await callEngine("start", () => checkOut(slot, options));
     await callEngine("start", () => identities.start(slot, id));
   } finally {
     // A failed start counts too. Otherwise a container that cannot start would excuse the others' crashes for ever.
@@ -314,11 +308,8 @@ export async function startContainer(
   }
 }
 
-async function checkOut(slot: SlotPlan, replacesProven: boolean, { engine, onProgress }: ApplyOptions): Promise<void> {
-  for (const request of checkoutRequests(slot, replacesProven)) {
-    await engine.checkouts.apply(request);
-    onProgress();
-  }
+async function checkOut(slot: SlotPlan, { engine, onProgress }: ApplyOptions): Promise<void> {
+  for (const request of checkoutRequests(slot)) await engine.checkouts.apply(request, onProgress);
 }
 
 const REASONS = {

@@ -15,11 +15,9 @@ import type { SlotPlan } from "../plan/plan_slots.ts";
 /**
  * Returns a request for each named volume of a container. A volume without `checkout` gets one too, because a rollback
  * may have to take the files of a failed release out of it.
- *
- * @param replacesProven Whether the files that leave were in service
  */
-export function checkoutRequests(slot: SlotPlan, replacesProven: boolean): CheckoutRequest[] {
-  const { imageId, owner, wanted, writableCheckouts = [] } = slot;
+export function checkoutRequests(slot: SlotPlan): CheckoutRequest[] {
+  const { imageId, owner, undoneFailure, wanted, writableCheckouts = [] } = slot;
   if (wanted === undefined) return [];
   // For a container of which the agent has no record, `wanted` is only a guess from the next workload.
   if (!isRerun(owner) && !matchesSpec(owner, specDigests(wanted), owner.generation)) return [];
@@ -30,7 +28,7 @@ export function checkoutRequests(slot: SlotPlan, replacesProven: boolean): Check
     image: imageId ?? wanted.image,
     user: wanted.user,
     isWritable: writableCheckouts.includes(volume.source),
-    replacesProven,
+    failure: undoneFailure,
     // The runtime creates mount points by itself, except in a read-only volume.
     mountPoints: volume.checkout && volume.readOnly ? mountsInside(posix.resolve(volume.target), content) : [],
   }));

@@ -85,6 +85,46 @@ storyTest(
   OLD,
 );
 
+storyTest("a release that finds no containers is no rollback, so an undo restores the edit", async (world) => {
+  siteOf(world).write(EDITED);
+  await world.end();
+  for (const { id } of world.engine.all) {
+    await world.engine.stop(id);
+    await world.engine.remove(id);
+  }
+  desire(world, NEW);
+  world.begin();
+  await until(world, "ready");
+  assertEquals(siteOf(world).read(), NEW_FILES);
+  await deploy(world, OLD);
+  assertEquals(siteOf(world).read(), EDITED);
+}, OLD);
+
+storyTest("the failed retries of a release that has crashed push out no edit of its time in service", async (world) => {
+  await deploy(world, NEW, { rollBack: true });
+  siteOf(world).write({ flows: "by a person" });
+  await crash(world, "2");
+  await until(world, "RolledBack");
+  world.engine.broken.set("web-1.editor_next", "no such file or directory");
+  let tries = 0;
+  world.engine.after = () => {
+    if (siteOf(world).read().flows === "2") siteOf(world).write({ flows: `try ${++tries}` });
+  };
+  for (const revision of [2, 3, 4]) {
+    desire(world, NEW, { revision });
+    await world.until("the try", () => tries === revision - 1 && siteOf(world).read().flows === "1");
+    await until(world, "failed");
+  }
+  assertEquals(Object.values(siteOf(world).read("saved")), ["by a person", "try 1", "try 3"]);
+}, OLD);
+
+storyTest("once no container has the checkout, the status names the volume of the saved edits", async (world) => {
+  siteOf(world).write(EDITED);
+  await deploy(world, stack("2", undefined));
+  const named = view(world)?.savedEdits?.map(({ copy, copyVolume }) => [copyVolume, copy]);
+  assertEquals(named, [["site.saved-edits", "/2/flows"]]);
+}, OLD);
+
 storyTest("a release whose files do not fit is rolled back, and says why", async (world) => {
   siteOf(world).write(EDITED);
   world.engine.volumeFiles.isFull = () => true;
@@ -144,7 +184,7 @@ Deno.test("checkoutRequests() asks for the mount points that lie directly in a r
     state: { kind: "stale" },
     steps: [],
   } as const;
-  assertEquals(checkoutRequests(slot, false).map(({ mountPoints }) => mountPoints), [[
+  assertEquals(checkoutRequests(slot).map(({ mountPoints }) => mountPoints), [[
     { path: "/up", isFolder: true },
     { path: "/conf/own", isFolder: false },
     { path: "/key", isFolder: false },

@@ -7,7 +7,7 @@
  * @module
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
-import type { AnonymousVolume, EngineContainer } from "../../podman/port.ts";
+import type { AnonymousVolume, CheckoutRequest, EngineContainer } from "../../podman/port.ts";
 import { type Ownership, ownershipOf, podmanName, specDigests } from "../container_labels.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
 import { belongsTo, containerOf, isNamed, type Owned, runOf, seemsInService } from "./deployment_record.ts";
@@ -56,6 +56,8 @@ export interface SlotPlan {
   readonly imageId?: string | undefined;
   /** The container's checked-out volumes to which some container of its workload can write. */
   readonly writableCheckouts?: readonly string[];
+  /** Set if the container has named volumes, and its workload comes back because another has failed. */
+  readonly undoneFailure?: CheckoutRequest["failure"];
   readonly state: SlotState;
   readonly steps: readonly Step[];
   /** Set if the container is to start once its dependencies allow it, or is a job whose rerun has not ended. */
@@ -109,17 +111,36 @@ export function slotKey(deploymentId: string, container: string): string {
 /** Builds the fields that identify one container of a workload: its key, its owner and its specification. */
 export function slotOf(
   deviceId: string,
-  { deploymentId, name: deployment }: DeploymentRecord,
-  { containers, generation }: Workload,
+  record: DeploymentRecord,
+  workload: Workload,
   wanted: WorkloadContainer,
 ): Slot {
+  const { deploymentId, name: deployment } = record;
+  const { containers, generation } = workload;
   const owner = { deviceId, deploymentId, deployment, container: wanted.name, generation, specs: specDigests(wanted) };
   const isWritten = (name: string) =>
     containers.some(({ volumes = [] }) => volumes.some(({ readOnly, source }) => source === name && !readOnly));
   const checkouts = (wanted.volumes ?? []).filter(({ checkout }) => checkout !== undefined);
   const writableCheckouts = checkouts.map(({ source }) => source).filter(isWritten);
-  const slot = { key: slotKey(deploymentId, wanted.name), owner, wanted };
-  return writableCheckouts.length === 0 ? slot : { ...slot, writableCheckouts };
+  const hasNamedVolumes = wanted.volumes?.some(({ type }) => type === "named");
+  const undoneFailure = hasNamedVolumes ? failureUndoneBy(workload, record) : undefined;
+  return {
+    key: slotKey(deploymentId, wanted.name),
+    owner,
+    wanted,
+    ...writableCheckouts.length > 0 && { writableCheckouts },
+    ...undoneFailure && { undoneFailure },
+  };
+}
+
+/**
+ * The failure that putting a workload in place undoes, if any. The workload in service finds another's files only after
+ * an abandoned switch, whose reruns can outlast its note in the record.
+ */
+function failureUndoneBy(workload: Workload, record: DeploymentRecord): CheckoutRequest["failure"] {
+  const { current, reruns, switching, takenBack } = record;
+  if (workload === current) return (switching ?? reruns) && "trial";
+  return takenBack && "crashes";
 }
 
 export function imageIdOf({ imageIds = {} }: Workload, { name }: WorkloadContainer): string | undefined {

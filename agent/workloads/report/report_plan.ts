@@ -19,7 +19,7 @@ import type { SlotPlan } from "../plan/plan_slots.ts";
 import { viewsWithChanges } from "./change_views.ts";
 import type { Comebacks } from "./comebacks.ts";
 import { type DeploymentView, missedView, missingImages, type SlotFacts } from "./deployment_view.ts";
-import { savedEditFields } from "./saved_edits.ts";
+import { locatedFor, savedEditFields } from "./saved_edits.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
 
 interface ReportParts {
@@ -66,8 +66,9 @@ function servingFacts({ puller, pullReports, restarts, survey, upkeepAttempts }:
 }
 
 function withSavedEdits(view: DeploymentView, { changes, engine }: ReportParts): DeploymentView {
-  const volumes = namedVolumesOf(changes.records.get(view.deploymentId));
-  const edits = volumes.flatMap((volume) => engine.checkouts.savedEdits(volume, view.deploymentId));
+  const record = changes.records.get(view.deploymentId);
+  const edits = namedVolumesOf(record).flatMap((volume) => engine.checkouts.savedEdits(volume, view.deploymentId))
+    .map((edit) => locatedFor(record?.current?.containers ?? [], edit));
   return { ...view, ...savedEditFields(edits) };
 }
 

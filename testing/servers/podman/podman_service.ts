@@ -96,10 +96,14 @@ export class PodmanService {
     this.directory = directory;
   }
 
-  /** Starts one, with an image of busybox on it. */
-  static async start(): Promise<PodmanService> {
+  /**
+   * Starts one, with an image of busybox on it.
+   *
+   * @param parent The folder that gets its temporary folder
+   */
+  static async start(parent?: string): Promise<PodmanService> {
     // A short path: sockets of Podman's helpers are below it.
-    const service = new PodmanService(await Deno.makeTempDir({ prefix: "pm-" }));
+    const service = new PodmanService(await Deno.makeTempDir({ prefix: "pm-", ...parent && { dir: parent } }));
     try {
       await service.#prepare();
       await service.#serve();
