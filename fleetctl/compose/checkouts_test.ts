@@ -117,6 +117,7 @@ Deno.test("from-compose names a checkout key that is mistyped or misplaced", asy
     const [compose, message] of [
       [`x-harmony-fleet: {checkout: all}\n${web("")}`, "x-harmony-fleet.checkout: must be true or false"],
       [`x-harmony-fleet: {checkouts: true}\n${web("")}`, "is not a known key; use checkout"],
+      [`x-harmony-fleet:\ncheckout: true\n${web("")}`, "checkout: belongs under x-harmony-fleet; indent it there"],
       [web("x-harmony-fleet: {checkout: true}"), "belongs under x-harmony-fleet at the top level"],
     ] as const
   ) {

@@ -24,7 +24,8 @@ const { name: _name, ...CONTAINER_FIELDS } = podmanV0?.properties?.containers?.i
 
 /** Maps three fields of a deployment to their shorter names under `x-harmony-fleet`. */
 export const SHORT_KEYS = { allowedGroups: "groups", targetSelector: "selector", soakSeconds: "soak" };
-const TOP_LEVEL_KEYS = [...Object.values(SHORT_KEYS), ...Object.keys(DEPLOYMENT_FIELDS), "checkout"];
+/** The keys under `x-harmony-fleet` at the top level of a file. */
+export const TOP_LEVEL_KEYS = [...Object.values(SHORT_KEYS), ...Object.keys(DEPLOYMENT_FIELDS), "checkout"];
 
 /** Returns the file's top-level `x-harmony-fleet`, and reports the keys in it that do not belong there. */
 export function deploymentExtension(root: Field): Field {

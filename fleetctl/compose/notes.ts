@@ -12,7 +12,7 @@ const USERS_GUIDE = `${GUIDE}#users-other-than-root`;
 /** What a stack does differently than under Docker. The differences that break a stack most often come first. */
 const DIFFERENCES = {
   mountedFolder: "unlike a mounted folder, the files of these folders do not hide the image's, and no program can " +
-    "replace them; to get real folders, set 'x-harmony-fleet: {checkout: true}'; if the deployment runs already, " +
+    "rename, replace or delete them; to get real folders, set 'x-harmony-fleet: {checkout: true}'; if the deployment runs already, " +
     "first copy out what its programs have changed in these files; an existing volume keeps the " +
     `image's files; see ${CHECKOUTS_GUIDE}`,
   checkout: "a device's edit to a file of these folders lasts until a release changes that file, and is then saved; " +
@@ -20,7 +20,8 @@ const DIFFERENCES = {
     `files; see ${CHECKOUTS_GUIDE}`,
   filledFolder: "the volumes of these empty folders start with what the image has there; to start them empty, as " +
     `under Docker, set 'x-harmony-fleet: {checkout: true}'; see ${CHECKOUTS_GUIDE}`,
-  lostChanges: "these files travel in the manifest, so changes to them do not last; add :ro if there are none",
+  lostChanges: "these files travel in the manifest, so changes to them do not last; add :ro if there are none, and " +
+    "move a file that holds data, such as a database, into a mounted folder",
   lostFolderChanges: "the files of these folders travel in the manifest, so changes to them do not last, but new " +
     "files do; add :ro only if the service writes nothing to the folder",
   writableReader: "these services can create files in the folder despite :ro, because another service writes to it",
@@ -70,7 +71,8 @@ const STEPS = {
   secret: "the values of secrets stay out of the manifest; deliver each with its command",
   build: "devices build nothing; push these images",
   devicePath: "these paths must exist on each device, with access for the agent's user; a named volume needs " +
-    `neither; if an image that writes to one does not run as root, see ${USERS_GUIDE}`,
+    "neither, and suits a data folder whose files have Docker's owners; if an image that writes to one does not run " +
+    `as root, see ${USERS_GUIDE}`,
   readableDevicePath: "these paths must exist on each device, and everyone must be able to read them, since the " +
     "service's user has another ID there",
   ownedDevicePath: "these paths must exist on each device, where the service's user has another ID; give each to the " +

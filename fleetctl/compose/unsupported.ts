@@ -7,6 +7,7 @@ import { suggestion } from "../arguments.ts";
 import { isDefault } from "./defaults.ts";
 import type { Field } from "./field.ts";
 import type { Topic } from "./notes.ts";
+import { EXTENSION_KEY, TOP_LEVEL_KEYS } from "./manifest_fields.ts";
 
 type ByKeys<T> = readonly (readonly [keys: string, value: T])[];
 
@@ -36,7 +37,7 @@ const LOSSES: ByKeys<string> = [
     "external external_links",
     "a deployment has a network of its own, and a port that it publishes for another is open to the whole site, " +
     "even a database's; make one deployment of both projects with include, and pin each volume's present name to keep " +
-    "its data, also for data folders; see docs/guides/compose.md",
+    "its data, also for data folders; see docs/guides/compose.md#two-projects-that-share-a-service",
   ],
   ["driver driver_opts", "devices use Podman's default drivers; use network_mode host or a path on the device"],
   ["volumes_from", "mount the same named volumes in both services instead"],
@@ -51,8 +52,13 @@ export function reportUnread(root: Field): void {
     const loss = lookUp(LOSSES, field.key);
     if ((harmless ?? loss) !== undefined && isOff(field)) continue;
     if (harmless !== undefined) field.note(harmless);
-    else field.loss(loss ?? `has no counterpart in a deployment${suggestion(field.key, known) || "; remove it"}`);
+    else field.loss(loss ?? unknownKeyProblem(field, known));
   }
+}
+
+function unknownKeyProblem({ key, path }: Field, known: Parameters<typeof suggestion>[1]): string {
+  if (path.length === 1 && TOP_LEVEL_KEYS.includes(key)) return `belongs under ${EXTENSION_KEY}; indent it there`;
+  return `has no counterpart in a deployment${suggestion(key, known) || "; remove it"}`;
 }
 
 function lookUp<T>(table: ByKeys<T>, key: string): T | undefined {
