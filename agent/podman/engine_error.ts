@@ -110,9 +110,15 @@ function occursBefore(text: string, first: RegExp, then: string): boolean {
   return first.test(text.slice(0, Math.max(0, text.toLowerCase().lastIndexOf(then))));
 }
 
+/** Describes an unexpected HTTP status that came without a message. */
+function describeBareStatus(status: number): string {
+  if (status >= 400) return `Podman refused with HTTP status ${status}, and gave no reason`;
+  return `unexpected response from Podman (HTTP status ${status}); the agent may not support this version of Podman`;
+}
+
 /** Classifies an error response. `what` is the operation, such as "create web.app". */
 export function refusalOf(what: string, status: number, text: string): FleetError {
-  const message = `Cannot ${what}: ${text === "" ? `Podman returned ${status}` : text}`;
+  const message = `Cannot ${what}: ${text === "" ? describeBareStatus(status) : text}`;
   // Podman 4.3 returns 500 where later versions return 404 or 409, so match on the message.
   if (
     occursBefore(text, /\bname\b/i, "already in use") ||

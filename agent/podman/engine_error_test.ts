@@ -17,6 +17,14 @@ Deno.test("refusalOf() classifies Podman's messages, in order of precedence", ()
   for (const [code, texts] of Object.entries(cases)) for (const text of texts) assertEquals(codeOf(text), code, text);
 });
 
+Deno.test("refusalOf() tells a refusal without a reason from a success of the wrong kind", () => {
+  assertEquals([500, 200].map((status) => refusalOf("check out data", status, "").message), [
+    "Cannot check out data: Podman refused with HTTP status 500, and gave no reason",
+    "Cannot check out data: unexpected response from Podman (HTTP status 200); " +
+    "the agent may not support this version of Podman",
+  ]);
+});
+
 Deno.test("refusalOf() reads the longest answer in linear time", () => {
   // Each of these words could begin a match whose end never comes.
   for (const word of ["name ", "unable to find "]) {
