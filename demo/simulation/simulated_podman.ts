@@ -1,6 +1,7 @@
 /**
  * The Podman of a demo's device. Its containers are records in memory that run nothing. It has every image, but two
  * endings of a tag let a person see failures: `missing` cannot be pulled, and `broken` exits as soon as it starts.
+ * A container with the restart policy `no` and no health check counts as a job, and succeeds at once.
  *
  * @module
  */
@@ -27,6 +28,7 @@ export class SimulatedPodman extends FakeEngine {
   override async start(id: string): Promise<void> {
     await super.start(id);
     this.#run(id);
+    if (this.#isJob(id) && !this.#isBroken(id)) this.exit(id, 0);
   }
 
   override boot(): void {
@@ -46,6 +48,11 @@ export class SimulatedPodman extends FakeEngine {
   #run(id: string): void {
     if (this.#isBroken(id)) this.exit(id, 1);
     else if (this.specOf(id).healthCheck !== undefined) this.check(id);
+  }
+
+  #isJob(id: string): boolean {
+    const { healthCheck, restartPolicy } = this.specOf(id);
+    return restartPolicy === "no" && healthCheck === undefined;
   }
 
   #isBroken(id: string): boolean {

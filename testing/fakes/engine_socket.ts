@@ -6,6 +6,7 @@
 import { dirname } from "node:path";
 import type { ContainerNetwork, ContainerSpec, EngineContainer } from "../../agent/podman/port.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
+import { CheckoutSocket } from "./checkout_socket.ts";
 import type { FakeEngine } from "./fake_engine.ts";
 
 type LogFileOf = (containerId: string) => string;
@@ -74,6 +75,7 @@ function specOf({ healthconfig, secret_env: variables = {}, secrets = [], volume
   const files = secrets.map(({ Source }) => ({ name: Source, env: "" }));
   return {
     ...spec,
+    ...(spec.restart_policy === "no" ? { restartPolicy: spec.restart_policy } as const : {}),
     ...Object.entries(spec.Networks ?? {}).map(([name, sent]) => ({ network: networkOf(name, sent) }))[0],
     volumes: volumes.filter(({ IsAnonymous }) => !IsAnonymous)
       .map(({ Dest, Name }) => ({ type: "named", source: Name, target: Dest, readOnly: false }) as const),
@@ -95,6 +97,7 @@ function specOf({ healthconfig, secret_env: variables = {}, secrets = [], volume
 type SentSpec = Omit<ContainerSpec, "healthCheck" | "secrets" | "volumes"> & {
   readonly Networks?: Readonly<Record<string, SentNetwork>>;
   readonly healthconfig?: { readonly Test: readonly string[]; readonly StartPeriod?: number };
+  readonly restart_policy?: string;
   readonly secret_env?: Readonly<Record<string, string>>;
   readonly secrets?: readonly { readonly Source: string }[];
   readonly volumes?: readonly { readonly Name: string; readonly Dest: string; readonly IsAnonymous?: boolean }[];
@@ -103,7 +106,8 @@ type SentSpec = Omit<ContainerSpec, "healthCheck" | "secrets" | "volumes"> & {
 async function list(engine: FakeEngine, filters: string | null): Promise<Response> {
   const wanted = JSON.parse(filters ?? "{}") as { id?: string[]; volume?: string[] };
   const hasVolume = (id: string) =>
-    engine.volumesOf(id).some(({ name, target }) => wanted.volume?.includes(`${name}:${target}`));
+    engine.volumesOf(id).some(({ name, target }) => wanted.volume?.includes(`${name}:${target}`)) ||
+    engine.specOf(id).volumes.some(({ source }) => wanted.volume?.includes(source));
   const found = (await engine.list(labelsOf(filters)))
     .filter(({ id }) => (wanted.id?.includes(id) ?? true) && (wanted.volume === undefined || hasVolume(id)));
   return Response.json(
@@ -160,11 +164,18 @@ async function network(
   return Response.json({});
 }
 
-async function answer(engine: FakeEngine, request: Request, logFileOf: LogFileOf): Promise<Response> {
+async function answer(
+  engine: FakeEngine,
+  checkouts: CheckoutSocket,
+  request: Request,
+  logFileOf: LogFileOf,
+): Promise<Response> {
   const { pathname, searchParams } = new URL(request.url);
   const [, , kind = "", name = "", action = ""] = pathname.replace(/^\/v[0-9.]+/, "").split("/").map(
     decodeURIComponent,
   );
+  const ofCheckout = await checkouts.answer(kind, name, action, request);
+  if (ofCheckout !== undefined) return ofCheckout;
   if (kind === "version") return Response.json({ Version: await engine.version() });
   // A file system in memory takes no time to sync.
   if (kind === "info") return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "overlay" } });
@@ -174,8 +185,6 @@ async function answer(engine: FakeEngine, request: Request, logFileOf: LogFileOf
     if (!engine.volumes.has(name)) return new Response(null, { status: 404 });
     return new Response(null, { status: await engine.removeVolume(name) ? 204 : 409 });
   }
-  // These volumes have no folders, and thus no checkouts.
-  if (kind === "volumes" && action === "json") return new Response(null, { status: 404 });
   if (kind === "volumes") {
     return Response.json([...engine.volumes].map(([Name, type]) => ({ Name, Anonymous: type === "anonymous" })));
   }
@@ -205,14 +214,15 @@ async function answer(engine: FakeEngine, request: Request, logFileOf: LogFileOf
  * Serves an engine until the server is shut down.
  *
  * @param engine The engine
- * @param path The socket
+ * @param path The socket. Volumes with checkouts get folders in `PATH.volumes`
  * @param log The log file of every container, or where that of one is. Default none
  */
 export function serveEngine(engine: FakeEngine, path: string, log: string | LogFileOf = ""): Deno.HttpServer {
   const logFileOf = typeof log === "string" ? () => log : log;
+  const checkouts = new CheckoutSocket(engine, `${path}.volumes`);
   return Deno.serve({ path, onListen: () => {} }, async (request) => {
     try {
-      return await answer(engine, request, logFileOf);
+      return await answer(engine, checkouts, request, logFileOf);
     } catch (error) {
       // Podman's messages say which refusal it is.
       if (!isFleetError(error)) throw error;

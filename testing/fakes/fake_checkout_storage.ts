@@ -17,7 +17,7 @@ import { sha256Hex } from "../../contracts/core/digest.ts";
 import { EMPTY_FOLDER, type Files, LINK } from "../samples/checkout_samples.ts";
 
 type FakeNode =
-  | { readonly kind: "file"; readonly owner: string; readonly mode: string; readonly text: string }
+  | { readonly kind: "file"; readonly owner: string; readonly mode: string; readonly content: string | Uint8Array }
   | { readonly kind: "folder" | "link"; readonly owner: string };
 
 const ROOT_FOLDER: FakeNode = { kind: "folder", owner: "0:0" };
@@ -46,7 +46,7 @@ export class FakeVolume {
         const node = this.nodes.get(at);
         const path = at.slice(area.length + 1);
         if (node?.kind === "folder") return this.below(at).length === 0 ? [[path, EMPTY_FOLDER]] : [];
-        return [[path, node?.kind === "file" ? node.text : LINK]];
+        return [[path, node?.kind === "file" ? textOf(node.content) : LINK]];
       }),
     );
   }
@@ -96,7 +96,7 @@ export class FakeVolume {
     const node = nodes.get(at);
     switch (operation.kind) {
       case "write":
-        return this.#create(at, fileOf(new TextDecoder().decode(operation.bytes), operation.owner, operation.mode));
+        return this.#create(at, fileOf(operation.bytes, operation.owner, operation.mode));
       case "make-folder":
         return node ? undefined : this.#create(at, { kind: "folder", owner: operation.owner });
       case "make-file":
@@ -132,8 +132,12 @@ export class FakeVolume {
   }
 }
 
-function fileOf(text: string, owner = "0:0", mode = "0644"): FakeNode {
-  return { kind: "file", owner, mode, text };
+function fileOf(content: string | Uint8Array, owner = "0:0", mode = "0644"): FakeNode {
+  return { kind: "file", owner, mode, content };
+}
+
+function textOf(content: string | Uint8Array): string {
+  return typeof content === "string" ? content : new TextDecoder().decode(content);
 }
 
 function parentOf(at: string): string {
@@ -162,7 +166,7 @@ export class FakeCheckoutStorage implements CheckoutStorage {
 
   async readRecord(volume: string): Promise<string | undefined> {
     const node = this.volumes.get(volume)?.nodes.get(RECORD);
-    return node?.kind === "file" ? node.text : undefined;
+    return node?.kind === "file" ? textOf(node.content) : undefined;
   }
 
   async isHeldBy(volume: string, deploymentId: string): Promise<boolean> {
@@ -173,7 +177,7 @@ export class FakeCheckoutStorage implements CheckoutStorage {
     const volume = this.volume(name);
     const describe = (at: Location, node: FakeNode): Found => {
       const { owner } = node;
-      if (node.kind === "file") return { kind: "file", owner, sha256: sha256Hex(node.text) };
+      if (node.kind === "file") return { kind: "file", owner, sha256: sha256Hex(node.content) };
       if (node.kind === "link") return { kind: "other", owner, stamp: LINK };
       const files = volume.below(at).filter((key) => volume.nodes.get(key)?.kind !== "folder");
       return { kind: "folder", owner, files: Math.min(files.length, COUNTED_FILES_MAX) };
