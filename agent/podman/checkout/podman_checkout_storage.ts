@@ -37,7 +37,7 @@ const SCRIPT_MAX_MS = 15 * 60_000;
  * The room for the largest rollback. Its two records pass through Podman's secrets and the editor's container, and it
  * may have to create a folder for each file.
  */
-const CHECKOUT_ROOM: Room = { bytes: 4 * 1_024 * 1_024, inodes: 384 };
+const RETURN_ROOM: Room = { bytes: 8 * 1_024 * 1_024, inodes: 448 };
 
 const inspectedVolume = object({
   Mountpoint: anyString,
@@ -67,8 +67,8 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
     this.#ownerProbe = new ScratchContainer(parts.api, OWNER_PROBE, { hasVolume: true });
   }
 
-  withRoom<T>(work: () => Promise<T>): Promise<T> {
-    return this.#parts.withRoom(work, { room: CHECKOUT_ROOM });
+  withRoom<T>(work: () => Promise<T>, { isReturn = false } = {}): Promise<T> {
+    return this.#parts.withRoom(work, isReturn ? { room: RETURN_ROOM } : {});
   }
 
   async readRecord(volume: string): Promise<string | undefined> {

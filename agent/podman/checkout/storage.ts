@@ -75,6 +75,9 @@ export interface CheckoutStorage {
   imageOwner(request: CheckoutRequest): Promise<string>;
   /** Executes the operations in order, and stops at the first that fails. */
   execute(volume: string, operations: readonly Operation[]): Promise<void>;
-  /** Runs `work` with the engine's reserved space if the disk is full, and possibly more than once. */
-  withRoom<T>(work: () => Promise<T>): Promise<T>;
+  /**
+   * Runs `work` with the engine's reserved space if the disk is full, and possibly more than once. A return to earlier
+   * files gets more of it. A new release does not, because its files would use up what its rollback needs.
+   */
+  withRoom<T>(work: () => Promise<T>, terms?: { readonly isReturn: boolean }): Promise<T>;
 }

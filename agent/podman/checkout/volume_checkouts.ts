@@ -11,7 +11,7 @@ import { Mutex } from "../../../lib/mutex.ts";
 import { checkoutFilesOf } from "../../../lib/packed_files.ts";
 import { engineError, ignoreRefusal } from "../engine_error.ts";
 import type { CheckoutRequest, Checkouts, SavedEdit } from "../port.ts";
-import { afterInterruption, evidenceOf, savedEditsOf } from "./history.ts";
+import { afterInterruption, evidenceOf, formerContents, savedEditsOf } from "./history.ts";
 import { foldersOf, type Goal, isReached, making, needsImageOwner, planCheckout, recording } from "./plan_checkout.ts";
 import { locationsToSurvey } from "./plan_steps.ts";
 import {
@@ -67,7 +67,10 @@ export class VolumeCheckouts implements Checkouts {
         if (checkout !== undefined) throw error;
         return void ignoreRefusal(error);
       });
-      if (!isReached(record, goal)) await this.#storage.withRoom(() => this.#reach(goal));
+      if (!isReached(record, goal)) {
+        const isReturn = goal.failure !== undefined || record !== undefined && formerContents(record, goal).size > 0;
+        await this.#storage.withRoom(() => this.#reach(goal), { isReturn });
+      }
       await this.#makeMountPoints(request);
     });
   }

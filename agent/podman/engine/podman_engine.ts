@@ -201,7 +201,7 @@ export class PodmanEngine implements ContainerEngine {
       api: this.#api,
       editor,
       files: this.#files,
-      withRoom: (step) => this.withRoom(step),
+      withRoom: (step, terms) => this.withRoom(step, terms),
       machineRoot: this.#machineRoot,
     });
     this.checkouts = new VolumeCheckouts(storage, systemClock);
