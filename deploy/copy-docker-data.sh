@@ -103,6 +103,8 @@ open_storage() {
     die "Podman does not work for $ACCOUNT; first run install.sh --podman"
   uid_count=$(count_ids uid)
   gid_count=$(count_ids gid)
+  # Podman creates this folder only with its first volume.
+  [ -d "$storage" ] || in_storage mkdir -m 700 -- "$storage"
   exec 9<"$storage"
   flock --nonblock 9 || die 'another copy-docker-data.sh is running'
 }

@@ -40,6 +40,12 @@ Deno.test("the agent's record lists every copied path that is no folder", async 
   assertEquals(record.split(/(?<=\0)/).sort(), paths.map((path) => `./${path}\0`));
 });
 
+Deno.test("a Podman that has never had a volume gets the copy", async () => {
+  await using device = await DockerDevice.create();
+  await device.sh("rmdir volumes");
+  await assertCopies(device);
+});
+
 Deno.test("a sparse file stays sparse", async () => {
   await using device = await DockerDevice.create();
   await device.sh("truncate --size 8G data/sparse");
