@@ -19,6 +19,11 @@ const SERVED_TIMEOUT_MS = 180_000;
 /** Only a site has the interface `site`, so no request can leave the lab while a device's network is being set up. */
 const CURL = "curl --silent --show-error --fail --noproxy * --interface if!site --connect-timeout 1 --max-time 10";
 
+interface RequestBody {
+  readonly type: string;
+  readonly text: string;
+}
+
 /** The client of one device. It runs from its creation to its disposal, also while the device is off. */
 export class StackClient implements AsyncDisposable {
   readonly record: ClientRecord = new ClientRecord();
@@ -42,7 +47,7 @@ export class StackClient implements AsyncDisposable {
   async served(apiVersion: string): Promise<number[]> {
     const { record } = this;
     record.streak = 0;
-    const isServed = async () => record.streak >= STEADY_ROUNDS && await this.#ask("GET", "version") === apiVersion;
+    const isServed = async () => record.streak >= STEADY_ROUNDS && await this.ask("GET", "/api/version") === apiVersion;
     await waitUntil(`version ${apiVersion} of the API`, isServed, SERVED_TIMEOUT_MS, 500).catch((cause) => {
       throw new Error(`The client's last error was: ${this.#lastError}`, { cause });
     });
@@ -54,20 +59,22 @@ export class StackClient implements AsyncDisposable {
     // Counting from the time keeps the rows apart from those of an earlier client.
     for (let row = Date.now(); !this.#isClosed; row++) {
       const startMs = performance.now();
-      const isStored = await this.#ask("PUT", `sales/${row}`) === "stored";
-      const listing = isStored ? await this.#ask("GET", "sales") : undefined;
+      const isStored = await this.ask("PUT", `/api/sales/${row}`) === "stored";
+      const listing = isStored ? await this.ask("GET", "/api/sales") : undefined;
       const rows = listing?.split(" ").map(Number);
       this.record.add({ startMs, endMs: performance.now(), acknowledged: isStored ? row : undefined, rows });
       await pause(PAUSE_MS);
     }
   }
 
-  /** Returns the API's answer, or undefined if the request fails. */
-  async #ask(method: string, path: string): Promise<string | undefined> {
+  /** Returns the stack's answer, or undefined if the request fails. */
+  async ask(method: string, path: string, body?: RequestBody): Promise<string | undefined> {
     const { address, isOn, onGateway: [program = "", ...args] } = this.#device;
     if (!isOn) return undefined;
-    const url = `http://${address}:${STACK_PORT}/api/${path}`;
-    const { code, err, out } = await tryProgram(program, [...args, ...CURL.split(" "), "--request", method, url]);
+    const url = `http://${address}:${STACK_PORT}${path}`;
+    const data = body === undefined ? [] : ["--header", `content-type: ${body.type}`, "--data-raw", body.text];
+    const request = [...CURL.split(" "), "--request", method, ...data, url];
+    const { code, err, out } = await tryProgram(program, [...args, ...request]);
     if (code === 0) return out.trim();
     this.#lastError = err.trim();
     return undefined;

@@ -64,7 +64,7 @@ export async function buildStackImage(service: Service, version: string): Promis
 }
 
 /** Returns the folder with the layers of Debian's programs. It is made once, and kept beside the lab's images. */
-async function ensureLayers(): Promise<string> {
+export async function ensureLayers(): Promise<string> {
   const recipe = sha256Hex(PACKAGES.join() + await Deno.readTextFile(PACK_LAYERS));
   const folder = `${labCache()}/real-stack-${recipe.slice(0, 8)}`;
   if (existsSync(folder)) return folder;

@@ -16,6 +16,7 @@ import { FAULTS } from "./faults.ts";
 import { FIGURES } from "./figures.ts";
 import { FLEET_UPGRADES } from "./fleet_upgrade.ts";
 import { FORMS } from "./forms.ts";
+import { FROM_COMPOSE } from "./from_compose.ts";
 import { FULL_DISKS } from "./full_disks.ts";
 import { FULL_VOLUMES } from "./full_volumes.ts";
 import { GRANTS } from "./grants.ts";
@@ -88,6 +89,7 @@ export const SCENARIOS: readonly Scenario[] = [
   DOWNGRADED_ADDRESSES,
   COMPOSE_STACK,
   REAL_STACK,
+  FROM_COMPOSE,
   SUPPORT,
   ...REBOOTS,
   ...RECOVERY,
