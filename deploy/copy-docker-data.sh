@@ -145,9 +145,14 @@ folder_of_mount() {
   die "cannot copy $1:$2: Docker has no container $1 with a mount at $2; see docker ps --all"
 }
 
+# Prints DRIVER|DEVICE|FOLDER of a Docker volume.
+inspect_docker_volume() {
+  docker volume inspect --format '{{.Driver}}|{{with .Options}}{{index . "device"}}{{end}}|{{.Mountpoint}}' "$1" 2>/dev/null
+}
+
 folder_of_docker_volume() {
   local answer driver device path
-  answer=$(docker volume inspect --format '{{.Driver}}|{{with .Options}}{{index . "device"}}{{end}}|{{.Mountpoint}}' "$1" 2>/dev/null) ||
+  answer=$(inspect_docker_volume "$1") ||
     die "cannot copy $1: Docker has no such volume; see docker volume ls, or write ./$1 for a folder"
   IFS='|' read -r driver device path <<<"$answer"
   # Docker mounts such a volume only while a container runs, so its folder is empty now.
@@ -161,9 +166,14 @@ is_within() { [[ ${1%/}/ == "${2%/}"/* ]]; }
 
 # The next checks take a source as it was typed, and its folder.
 check_containers() {
-  local container is_running policy is_writable path
-  while IFS='|' read -r container is_running policy is_writable _ _ path; do
+  local container is_running policy is_writable volume path device
+  while IFS='|' read -r container is_running policy is_writable volume _ path; do
     [ -n "$path" ] || continue
+    if [ -n "$volume" ]; then
+      # A volume may be a bind mount of a folder of the host, but Docker reports only the volume's own folder.
+      IFS='|' read -r _ device _ <<<"$(inspect_docker_volume "$volume" || :)"
+      [[ $device != /* ]] || path=$device
+    fi
     path=$(realpath --canonicalize-missing -- "$path")
     # A monitoring container that mounts all of / for reading does not use the data.
     is_within "$path" "$2" || { [ "$is_writable" = true ] && is_within "$2" "$path"; } || continue

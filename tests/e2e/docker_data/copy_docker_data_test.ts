@@ -124,6 +124,13 @@ Deno.test("a source is refused while a container uses it, or may after a reboot"
   }
 });
 
+Deno.test("a folder is refused while a container uses it through a volume that binds the folder", async () => {
+  await using device = await DockerDevice.create();
+  await device.set("docker-volume-shop_db", `local|${device.dir}/data|${device.dir}/docker/_data`);
+  await device.mount({ source: "docker/_data", volume: "shop_db", isRunning: true });
+  await assertRefuses(device, "the container shop-app-1 uses it");
+});
+
 Deno.test("a container may run if it mounts another folder, or only reads a folder above the source", async () => {
   await using device = await DockerDevice.create();
   for (const mount of [{ source: "data-2" }, { source: "dat" }, { source: ".", isWritable: false }]) {
