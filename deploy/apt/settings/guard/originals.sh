@@ -88,7 +88,7 @@ return_own_folders() {
   copies=$root$GUARD/folders/files
   [ -d "$copies" ] || return 0
   find "$copies" -mindepth 1 ! -name '*.dpkg-new' -printf '/%P\n' | while IFS= read -r path; do
-    [ ! -e "$root$path" ] && [ ! -L "$root$path" ] || continue
+    if [ -e "$root$path" ] || [ -L "$root$path" ]; then continue; fi
     if [ -L "$copies$path" ]; then put_file_like "$copies$path" "$root$path"; else make_folder "$root$path" "$copies$path"; fi ||
       warn "cannot put back $path"
   done
