@@ -72,6 +72,8 @@ testWithRelease(
 
 testWithRelease("fleetctl says that an earlier operator is too old for a reboot task", async ({ programs }) => {
   await using mixed = await MixedFleet.start({ devices: {}, operator: programs["fleet-operator"] });
+  // Without devices, the fleet counts as started while the operator is still creating its buckets.
+  await until("the operator's version", async () => /Operator: +\d/.test(await mixed.run("version")));
   await mixed.run("task", "run", "r", "--group", "edge", "--reboot", "--yes");
   await until("the advice", async () => (await mixed.run("describe", "task", "r")).includes("too old for reboots"));
 }, { only: [THIRD_RELEASE] });
