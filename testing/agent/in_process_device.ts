@@ -68,6 +68,7 @@ export class InProcessDevice {
     bootId: "boot-1",
   };
   config: AgentConfig;
+  readonly #agents = new AsyncDisposableStack();
 
   private constructor(root: string) {
     this.root = root;
@@ -83,6 +84,8 @@ export class InProcessDevice {
       await Deno.mkdir(`${root}/usr/lib/harmony-fleet`, { recursive: true });
       const fixture = new InProcessDevice(root);
       await fixture.operator.ensureBuckets(BUCKET_SPECS, 1, 1);
+      // An agent that a failed test has left running would keep writing to the folder, and fail the next tests too.
+      await using _agents = fixture.#agents;
       await test(fixture);
     } finally {
       await Deno.remove(root, { recursive: true });
@@ -134,7 +137,11 @@ export class InProcessDevice {
     };
     const options = { config: this.config, facts: this.facts, ports, onReady: (ready: Session) => session = ready };
     const ended = runAgent(options, ending.signal);
-    ended.catch(() => {});
+    const settled = ended.catch(() => {});
+    this.#agents.defer(async () => {
+      ending.abort(new Error("the test has ended"));
+      await settled;
+    });
     return {
       notifier,
       lines,

@@ -104,7 +104,7 @@ workloadTest("reports an entry that it cannot carry out", async ({ desired, engi
     "web-5 1 failed InvalidWorkload",
   ]);
   const errors = reported.map(({ error = "", name }) => `${name}: ${error}`).join("\n");
-  assertMatch(errors, /web-2: the entry has schema 99, this agent supports up to 5/);
+  assertMatch(errors, /web-2: the entry has schema 99, this agent supports up to 6/);
   assertMatch(errors, /web-3: podmanV0\.containers\[0\]\.image: /);
   assertMatch(errors, /web-5: podmanV0\.containers\[0\]\.volumes\[0\]\.source: \/etc\/harmony-fleet, which no /);
   assertEquals(engine.all.map(({ name }) => name), ["web-4.app"]);
