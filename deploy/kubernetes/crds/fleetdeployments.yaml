@@ -304,8 +304,8 @@ spec:
                                   description: Whether to mount it read-only. Default false.
                                   type: boolean
                                 uid:
-                                  description: The owner of a named volume's root, and of the folders in it that lead to 'files'. Defaults to the image's.
-                                    From 0 to 65535.
+                                  description: The owner of a named volume's root, of its checkout, and of the folders in it that lead to 'files'.
+                                    Defaults to the image's. From 0 to 65535.
                                   type: integer
                                   format: int64
                                   minimum: 0
