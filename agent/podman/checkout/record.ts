@@ -17,9 +17,9 @@ import {
   text,
 } from "../../../contracts/core/codec.ts";
 import { canonicalDigest, sha256Hex } from "../../../contracts/core/digest.ts";
-import { isFleetError } from "../../../contracts/core/errors.ts";
 import { instant } from "../../../contracts/core/formats.ts";
 import { bytesOf, type ContainerFile } from "../../../lib/packed_files.ts";
+import { decodeStoredRecord } from "../stored_record.ts";
 import type { Found, Location } from "./storage.ts";
 
 /** How many digits of a SHA-256 the record keeps. */
@@ -137,12 +137,7 @@ export function firstRecord(deploymentId: string, root: Found | undefined): Chec
  * release, and deletes no earlier copy.
  */
 export function parseRecord(text: string | undefined): CheckoutRecord | undefined {
-  try {
-    return checkoutRecord(JSON.parse(text ?? "null"), "");
-  } catch (error) {
-    if (error instanceof SyntaxError || isFleetError(error, "E_DECODE")) return undefined;
-    throw error;
-  }
+  return decodeStoredRecord(checkoutRecord, text);
 }
 
 export function treeOf(files: readonly ContainerFile[]): Tree {

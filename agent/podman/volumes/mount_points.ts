@@ -10,10 +10,10 @@
 import { posix } from "node:path";
 import { parentsOf } from "../../../contracts/containers/container_formats.ts";
 import { type Decoded, list, map, object, text } from "../../../contracts/core/codec.ts";
-import { isFleetError } from "../../../contracts/core/errors.ts";
 import { VOLUME_PATH_MAX_CHARS, VOLUMES_MAX } from "../../../contracts/core/limits.ts";
 import { OWN_LABEL_PREFIX } from "../../../contracts/containers/podman_workload.ts";
 import type { ContainerSpec } from "../port.ts";
+import { decodeStoredRecord } from "../stored_record.ts";
 
 /**
  * The annotation that records a container's mounts. A label would bloat Podman's responses, because Podman repeats
@@ -71,12 +71,7 @@ export function mountRecordText(spec: ContainerSpec, mounted: readonly string[])
 }
 
 export function readMountRecord(annotation: string | undefined): MountRecord | undefined {
-  try {
-    return mountRecord(JSON.parse(annotation ?? "null"), "");
-  } catch (error) {
-    if (error instanceof SyntaxError || isFleetError(error, "E_DECODE")) return undefined;
-    throw error;
-  }
+  return decodeStoredRecord(mountRecord, annotation);
 }
 
 /**
