@@ -242,11 +242,12 @@ export class AptPackageManager implements PackageManager {
     if (!await this.#isSubscribed()) return undefined;
     const policies = await this.#policies(fleetPolicyCommand(SETTINGS_PACKAGE, { ignoresPins: true }), signal);
     const own = policies.get(SETTINGS_PACKAGE);
-    if (own === undefined || await this.#areSettingsHeld(signal)) return undefined;
-    if (own.candidate === own.installed) {
-      const isUnknown = isPartial && await this.#lacksFleetIndex(signal);
-      return isUnknown ? `settings ${own.installed} may be outdated: apt skipped the fleet's repository` : undefined;
-    }
+    if (own === undefined) return undefined;
+    const looksCurrent = own.candidate === own.installed;
+    const mayBeOutdated = looksCurrent && isPartial && await this.#lacksFleetIndex(signal);
+    if (looksCurrent && !mayBeOutdated) return undefined;
+    if (await this.#areSettingsHeld(signal)) return undefined;
+    if (mayBeOutdated) return `settings ${own.installed} may be outdated: apt skipped the fleet's repository`;
     const run = await this.#simulateSettings(own.candidate, { isPartial: false, additions: [] }, signal);
     const cause = parseRefusal(wholeOutput(run)) || "apt kept them back, as it does for a pin or a skipped source";
     return bounded(`settings ${own.candidate} were not installed: ${cause}`);
