@@ -4,13 +4,13 @@
  * The updater supervises the agent itself, and all times have their defaults. Under systemd the agent also feeds a
  * watchdog every 30 s, and the updater need not check the size of the agent's log.
  *
- * Memory grows between two trims, which are 30 minutes apart. `--seconds 1750` ends just before the second trim.
+ * Memory grows between two trims, which are 30 minutes apart. `--seconds 1150` ends just before the second trim.
  *
  * @module
  */
 import { parseArgs } from "node:util";
+import { WATCH_MS } from "../../../agent/workloads/plan/deployment_record.ts";
 import { systemClock } from "../../../lib/deadline.ts";
-import { FIRST_TRIM_MS } from "../../../lib/memory_trim.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import type { EarlierRelease } from "../../../testing/builds/earlier_release.ts";
@@ -27,8 +27,8 @@ import { type Readings, renderColumns } from "../../fleet/report.ts";
 import { buildBaseline } from "../../measure/baseline.ts";
 import { watchActivity } from "./activity.ts";
 
-/** Long enough for the programs to have trimmed their memory after the start. */
-const SETTLE_MS = FIRST_TRIM_MS + 15_000;
+/** A device is not at rest while the agent watches its new deployment closely. That also outlasts the first trim. */
+const SETTLE_MS = WATCH_MS + 60_000;
 const DAY_S = 86_400;
 const AIMS: Readings = { "wakeups a second": 1, "private memory, MiB": 45, "bytes written": 0, "files changed": 0 };
 
@@ -120,6 +120,7 @@ export async function benchRest(args: readonly string[], write: Write): Promise<
   await Promise.all(Object.keys(deployed).map((id) => deploy(fleet, id)));
 
   write(`${seconds} s at rest, in script form, with TLS, under the process supervisor\n`);
+  write(`the measurement begins in ${SETTLE_MS / 60_000} minutes\n`);
   await systemClock.sleep(SETTLE_MS);
   const columns = await Promise.all(
     fleet.devices.map(async (device) => [device.id, await measureDevice(device, seconds)]),
