@@ -101,6 +101,7 @@ export class LabDevice extends Device {
   #ended: Promise<unknown> = Promise.resolve();
   /** The process that holds its site's network namespace. */
   #nspawn = 0;
+  /** Its systemd, or 0 until that runs. */
   #init = 0;
   /** Control group of its systemd. */
   #controlGroup = "";
@@ -220,11 +221,15 @@ export class LabDevice extends Device {
     });
     await waitUntil("the device to boot", async () => {
       if (this.#keeper === null) throw new Error(`Cannot boot the device: see ${this.directory}/console.log`);
-      this.#nspawn = await firstChild(child.pid);
-      this.#init = await firstChild(this.#nspawn);
-      this.#controlGroup = await controlGroup(this.#init);
-      // Not before it has left the group above, which must have no process once it has groups below.
-      if (!this.#controlGroup.endsWith("/init.scope")) return false;
+      const nspawn = await firstChild(child.pid);
+      const init = await firstChild(nspawn);
+      const group = await controlGroup(init);
+      // Until systemd has moved into its own group, the process may be a helper that still has the host's root. The
+      // group above must also have no process once it has groups below.
+      if (!group.endsWith("/init.scope")) return false;
+      this.#nspawn = nspawn;
+      this.#init = init;
+      this.#controlGroup = group;
       const { stdout } = await this.exec(["systemctl", "is-system-running"]);
       return /^(?:initializing|starting|running|degraded)$/.test(stdout.trim());
     }, BOOT_TIMEOUT_MS);
@@ -248,6 +253,7 @@ export class LabDevice extends Device {
    * them ends with the device.
    */
   #enter(command: readonly string[]): string[] {
+    if (this.#init === 0) return ["-c", "echo 'the device is not running' >&2; exit 1"];
     const script = 'echo $$ >"$1" && shift && exec nsenter "$@"';
     const processes = `${this.#controlGroup}/cgroup.procs`;
     return ["-euc", script, "sh", processes, "--target", `${this.#init}`, "--all", "--", ...command];

@@ -1,0 +1,22 @@
+import { assertEquals, assertNotEquals } from "@std/assert";
+import { LabDevice } from "./lab_device.ts";
+import { deviceTest, labProblem } from "./lab_machine.ts";
+
+const SYSTEM = "debian-12";
+
+deviceTest("a command for a device that is off or booting never runs on the host", labProblem(SYSTEM), async () => {
+  await using device = await LabDevice.create({ system: SYSTEM, binds: {} });
+  const seesHost = async () => (await device.exec(["test", "-e", `${device.directory}/disk.img`])).code === 0;
+  assertEquals(await device.exec(["true"]), { code: 1, stdout: "", stderr: "the device is not running\n" });
+  for (let round = 0; round < 3; round++) {
+    let isBooting = true;
+    const booted = device.boot().finally(() => isBooting = false);
+    const answers = [];
+    while (isBooting) answers.push(await seesHost());
+    await booted;
+    assertNotEquals(answers, []);
+    assertEquals(answers.filter(Boolean), []);
+    assertEquals(await device.sh("echo up"), "up");
+    await device.cut();
+  }
+});
