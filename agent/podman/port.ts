@@ -282,6 +282,8 @@ export interface ContainerEngine {
   /**
    * Deletes the downloads, temporary images and layers left by unfinished pulls of unwanted images. Call this
    * regularly, because Podman can keep downloading after a pull is aborted. Do not call it during a pull.
+   *
+   * Also removes any image that a power failure has left without a manifest, which takes a few seconds.
    */
   discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void>;
   /** Removes the layers that a failed pull has unpacked, but keeps its downloads. Do not call this during a pull. */

@@ -161,7 +161,24 @@ export async function namesOfImage({ driver, root }: StorageLocation, imageId: s
  */
 export async function unnamedImages({ driver, root }: StorageLocation): Promise<string[]> {
   const images = [...(await entries(`${root}/${driver}-images/images.json`)).values()];
-  return images.filter((image) => !image.names?.length && !image["names-history"]?.length).map(({ id }) => id);
+  return images.filter(isUnnamed).map(({ id }) => id);
+}
+
+/**
+ * The IDs of the images that have never had a name, and have no manifest. Podman creates an image first and adds its
+ * manifest in a later step, so a power cut in between leaves such an image.
+ */
+export async function imagesWithoutManifest({ driver, root }: StorageLocation): Promise<string[]> {
+  const images = [...(await entries(`${root}/${driver}-images/images.json`)).values()];
+  return images.filter((image) => isUnnamed(image) && !hasManifest(image)).map(({ id }) => id);
+}
+
+function isUnnamed(image: Entry): boolean {
+  return !image.names?.length && !image["names-history"]?.length;
+}
+
+function hasManifest(image: Entry): boolean {
+  return image["big-data-names"]?.includes("manifest") ?? false;
 }
 
 /** The layers of an image, lowest first. Empty if Podman does not have the image. */
@@ -194,6 +211,8 @@ interface Entry {
   readonly "layer"?: string;
   readonly "names"?: readonly string[];
   readonly "names-history"?: readonly string[];
+  /** The keys of the files that are stored with an image, such as its manifest. */
+  readonly "big-data-names"?: readonly string[];
   /** Copies of an image's top layer, for containers with other user IDs. */
   readonly "mapped-layers"?: readonly string[];
   readonly "diff-digest"?: string;

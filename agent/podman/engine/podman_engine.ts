@@ -79,6 +79,7 @@ import type {
 import { freeBytesAt } from "../pull/pull_space.ts";
 import { storedLogin } from "../registry/registry_login.ts";
 import type { LoanTerms, ReserveLoans } from "../disk/reserve_loans.ts";
+import { IncompleteImages } from "../pull/incomplete_images.ts";
 import { type DownloadSettings, ResumingPull } from "../pull/resuming_pull.ts";
 import { engineReference, type LogSettings, specGenerator } from "../containers/spec_generator.ts";
 import { signalAndWait } from "../containers/stop_signal.ts";
@@ -157,6 +158,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly #pastRuns: PastRuns;
   readonly #pullTimeoutMs: number;
   readonly #resuming: ResumingPull | undefined;
+  readonly #incomplete: IncompleteImages | undefined;
   readonly #loans: ReserveLoans | undefined;
   readonly #dead: DeadContainers;
   readonly #logSettings: LogSettings;
@@ -215,6 +217,12 @@ export class PodmanEngine implements ContainerEngine {
       locate: () => this.#locateStorage(),
       lookUp: (image) => this.#lookUp(image),
       removeImage: (id) => this.#removeImage(id),
+    });
+    this.#incomplete = options.downloads && new IncompleteImages({
+      locate: (signal) => this.#locateStorage(signal),
+      removeImage: (id) => this.#removeWithRoom(id, async () => await this.#requestRemoval(id) <= 1),
+      clock: options.downloads.clock,
+      log: options.downloads.log,
     });
   }
 
@@ -366,6 +374,17 @@ export class PodmanEngine implements ContainerEngine {
 
   /** Inspects an image. Returns null if Podman does not have the image or cannot read it. */
   async #inspectImage(image: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedImage> | null> {
+    try {
+      return await this.#requestInspection(image, signal);
+    } catch (error) {
+      // Podman also refuses to inspect an intact image if an image that shares its layers is incomplete.
+      const mayBeRepaired = isOtherRefusal(error) && await this.#incomplete?.remove(signal);
+      if (!mayBeRepaired) throw error;
+      return await this.#requestInspection(image, signal);
+    }
+  }
+
+  async #requestInspection(image: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedImage> | null> {
     const what = `look for ${image}`;
     const path = `/libpod/images/${encodeURIComponent(engineReference(image))}/json`;
     try {
@@ -421,6 +440,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void> {
+    await this.#incomplete?.remove();
     await this.#resuming?.discard(({ image }) => !isWanted(image), onPulled);
   }
 
@@ -467,25 +487,36 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   removeImage(id: string): Promise<boolean> {
-    const remove = () => this.withRoom(() => this.#removeImage(id));
+    return this.#removeWithRoom(id, () => this.#removeImage(id));
+  }
+
+  /** Runs the removal of an image so that it works on a full disk, and so that a power cut leaks none of its layers. */
+  #removeWithRoom(id: string, removal: () => Promise<boolean>): Promise<boolean> {
+    const remove = () => this.withRoom(removal);
     return this.#resuming?.leftovers.whileRemoving(id, remove) ?? remove();
   }
 
   async #removeImage(id: string): Promise<boolean> {
-    const what = `remove the image ${id.slice(0, 12)}`;
-    // Without noprune Podman also removes dangling parent images, which may be someone else's.
-    const query = { images: id, force: "false", noprune: "true" };
-    // Exit codes of podman rmi: 1 if there is no such image, 2 if it is in use, 125 if it has several names.
-    const remove = async () => {
-      const answer = await this.#api.expect({ what, method: "DELETE", path: "/libpod/images/remove", query }, [200]);
-      return decodeAnswer(what, object({ ExitCode: integer(0) }), answer).ExitCode;
-    };
-    const code = await remove();
+    const code = await this.#requestRemoval(id);
     if (code <= 2 || await this.imageId(id) !== null) return code <= 1;
     // The image is damaged and has several names, so remove the names and try again. A forced removal would also delete
     // every container that uses the image, even someone else's.
+    const what = `remove the image ${id.slice(0, 12)}`;
     await this.#api.expect({ what, method: "POST", path: `/libpod/images/${encodeURIComponent(id)}/untag` }, [201]);
-    return await remove() <= 1;
+    return await this.#requestRemoval(id) <= 1;
+  }
+
+  /**
+   * Asks Podman once to remove an image.
+   *
+   * @returns the exit code of `podman rmi`: 1 if there is no such image, 2 if it is in use, 125 if it has several names
+   */
+  async #requestRemoval(id: string): Promise<number> {
+    const what = `remove the image ${id.slice(0, 12)}`;
+    // Without noprune Podman also removes dangling parent images, which may be someone else's.
+    const query = { images: id, force: "false", noprune: "true" };
+    const answer = await this.#api.expect({ what, method: "DELETE", path: "/libpod/images/remove", query }, [200]);
+    return decodeAnswer(what, object({ ExitCode: integer(0) }), answer).ExitCode;
   }
 
   create(spec: ContainerSpec): Promise<string> {

@@ -1,12 +1,14 @@
 /** What failed and aborted pulls leave in a real Podman's storage, and how it comes back. */
 import { assertEquals, assertRejects } from "@std/assert";
 import { DownloadFolder } from "../../../agent/podman/pull/download_folder.ts";
+import { IMAGE_WRITE_MS } from "../../../agent/podman/pull/incomplete_images.ts";
 import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import type { OnPulled } from "../../../agent/podman/port.ts";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
+import { interruptImage } from "../../../testing/servers/podman/interrupted_image.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 import { noiseLayer } from "../../../testing/servers/podman/real_registry.ts";
 
@@ -17,11 +19,20 @@ const NO_ARCHIVE = bytesOf("not an archive".repeat(100));
 
 interface StoredImage {
   readonly id: string;
-  readonly layer: string;
+}
+
+/** A clock on which the engine's wait for an image that is being written passes at once. */
+class TestClock extends SkippingClock {
+  /** What happens during that wait. */
+  meanwhile = () => Promise.resolve();
+
+  override sleep(ms: number, signal?: AbortSignal): Promise<void> {
+    return ms === IMAGE_WRITE_MS ? this.meanwhile() : super.sleep(ms, signal);
+  }
 }
 
 class World {
-  readonly clock = new SkippingClock();
+  readonly clock = new TestClock();
   /** What the engine has reported as its own. */
   readonly pulled = new Set<string>();
   readonly #onPulled: OnPulled = (_, image) => Promise.resolve(void this.pulled.add(image));
@@ -64,6 +75,12 @@ class World {
   async editImages(edit: (images: StoredImage[]) => StoredImage[]): Promise<void> {
     const path = `${this.podman.directory}/root/vfs-images/images.json`;
     await Deno.writeTextFile(path, JSON.stringify(edit(JSON.parse(await Deno.readTextFile(path)))));
+    await this.podman.restart();
+  }
+
+  /** Leaves an image as a crash does after Podman has stored only so many of its items. */
+  async interrupt(id: string, items: number): Promise<void> {
+    await interruptImage(`${this.podman.directory}/root/vfs-images`, id, items);
     await this.podman.restart();
   }
 
@@ -194,16 +211,62 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     assertEquals([...world.pulled], [late]);
   },
 
-  async "an image that a crash has left without a name and a manifest is reported, and can be removed"(world) {
+  async "an image that a crash has left without a name is reported, and can be removed"(world) {
     const { podman } = world;
     const layer = await world.noise();
     const image = podman.registry.add("unnamed", layer);
     await world.abortPodmansPull(image);
     const id = (await podman.podman("pull", "--quiet", image)).stdout.trim();
-    await world.editImages((images) => images.map((one) => one.id === id ? { id, layer: one.layer } : one));
-    await Deno.remove(`${podman.directory}/root/vfs-images/${id}`, { recursive: true });
+    await world.interrupt(id, 3);
     await world.discard();
     assertEquals([[...world.pulled], await world.engine.removeImage(id), world.has(layer)], [[image], true, [false]]);
+  },
+
+  async "a pull goes on without a new download, wherever a crash has ended the writing of its image"(world) {
+    const { podman, podman: { registry } } = world;
+    for (const isLeftToPodman of [false, true]) {
+      for (const items of [0, 1, 2, 3]) {
+        const layer = await world.noise();
+        const image = registry.add(`interrupted-${items}`, layer);
+        if (isLeftToPodman) world.refuseAgent();
+        else await world.abortPodmansPull(image);
+        const id = (await podman.podman("pull", "--quiet", image)).stdout.trim();
+        await world.interrupt(id, items);
+        const downloads = () => registry.requests.filter((request) => request.endsWith(sha256Hex(layer))).length;
+        const before = downloads();
+        assertEquals([await world.pull(image), await world.engine.imageId(image), downloads()], [id, id, before]);
+      }
+    }
+  },
+
+  async "an intact image is found although an image with its layers has no manifest"(world) {
+    const { registry } = world.podman;
+    const [base, top] = [await world.noise(), await world.noise()];
+    const sibling = registry.add("sibling", base);
+    const siblingId = await world.pull(sibling);
+    const childId = await world.pull(registry.add("child", [base, top]));
+    for (const [image, id] of [[sibling, siblingId], [siblingId, siblingId], [childId, childId]] as const) {
+      await world.interrupt(await world.pull(registry.add("interrupted", base)), 0);
+      assertEquals(await world.engine.imageId(image), id);
+    }
+  },
+
+  async "the cleanup removes an image without a manifest, and the layers that only it has"(world) {
+    const { registry } = world.podman;
+    const [base, own] = [await world.noise(), await world.noise()];
+    await world.pull(registry.add("running", base));
+    await world.interrupt(await world.pull(registry.add("interrupted", [base, own])), 0);
+    await world.discard();
+    assertEquals(world.has(base, own), [true, false]);
+  },
+
+  async "an image without a manifest stays if Podman is still writing it"(world) {
+    const image = world.podman.registry.add("by-someone", await world.noise());
+    const id = await world.pull(image);
+    await world.interrupt(id, 1);
+    world.clock.meanwhile = async () => void await world.podman.podman("pull", image);
+    await world.discard();
+    assertEquals(await world.engine.imageId(image), id);
   },
 
   async "the layers of an image go even if a crash ends its removal after the first step"(world) {

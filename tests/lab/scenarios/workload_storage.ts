@@ -8,6 +8,7 @@ import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
 import type { ImageRegistry } from "../../../testing/servers/podman/image_registry.ts";
+import { interruptImage } from "../../../testing/servers/podman/interrupted_image.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { appLayer, askPodman, PODMAN_STORAGE, podmanSocket, startRegistry } from "../lab_podman.ts";
@@ -167,6 +168,26 @@ const cutInPull: Scenario = {
   },
 };
 
+const cutBeforeManifest: Scenario = {
+  name: "workloads-cut-before-manifest",
+  title: "a pull succeeds after a power cut has left its image without a manifest",
+  options: WORKLOAD_OPTIONS,
+  async run(lab) {
+    const { device } = lab;
+    await using registry = await startRegistry(lab);
+    const image = await publish(lab, registry, "app");
+    const reference = encodeURIComponent(image);
+    await askPodman(device, `POST /libpod/images/pull?reference=${reference}`);
+    const { Id } = JSON.parse(await askPodman(device, `GET /libpod/images/${reference}/json`));
+    await device.sh("systemctl stop fleet-agent");
+    await interruptImage(device.hostPath(`${PODMAN_STORAGE}/overlay-images`), Id, 0);
+    await device.sh(`sync -f ${PODMAN_STORAGE}`);
+    await deploy(lab, 1, { image });
+    await cutPower(lab);
+    await untilStatus(lab, "1 ready");
+  },
+};
+
 /** Halts Podman's service as soon as it begins to delete the folder `/cache` of a container. */
 const HALT_IN_REMOVAL = `cache=$(ls -d ${PODMAN_STORAGE}/overlay/*/diff/cache)
   slice=/sys/fs/cgroup$(systemctl show --property ControlGroup --value user@$(id -u fleet-agent))/app.slice
@@ -228,6 +249,7 @@ const ownerRolledBack: Scenario = {
 /** Images and volumes. */
 export const WORKLOAD_STORAGE: readonly Scenario[] = [
   cutAfterPull,
+  cutBeforeManifest,
   cutInPull,
   cutInRemoval,
   damagedImage,
