@@ -74,6 +74,8 @@ function spawn({ program, args, environment, uid, gid }: AgentCommand) {
     args: [...args],
     env: { ...environment },
     clearEnv: true,
+    // The command cannot start in a directory that its user may not enter, and the updater's own can be one.
+    cwd: "/",
     stdin: "null",
     stdout: "piped",
     stderr: "piped",

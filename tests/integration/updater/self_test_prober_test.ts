@@ -206,6 +206,11 @@ Deno.test("canceling ends a probe, and is not a verdict on the candidate", () =>
     assertEquals(verdict(await probe(path, {}, AbortSignal.abort())), "ProbeCanceled internal");
   }));
 
+Deno.test("the candidate runs in the root directory, wherever the updater was started", () =>
+  withWorld(async ({ script, probe }) => {
+    assertEquals(linesOf(await probe(await script("pwd >&2"))), ["/"]);
+  }));
+
 const isRoot = Deno.uid() === 0;
 
 Deno.test({
