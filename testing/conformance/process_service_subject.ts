@@ -48,6 +48,12 @@ export function programScript(): string {
   return `#!/bin/sh\nexec '${Deno.execPath()}' run ${flags} '${PROGRAM}' "$@"\n`;
 }
 
+/** Whether another user can run the program, which a clone in a private folder such as `/root` prevents. Needs root. */
+export function canRunProgram({ uid, gid }: AgentUser): boolean {
+  const args = ["-x", Deno.execPath(), "-a", "-r", PROGRAM];
+  return new Deno.Command("test", { args, uid, gid, cwd: "/" }).outputSync().success;
+}
+
 /** Makes a root. What still runs is killed when it is disposed of. */
 export async function createProcessRoot(): Promise<ProcessRoot> {
   const root = await Deno.realPath(await Deno.makeTempDir({ prefix: "fleet-process-" }));

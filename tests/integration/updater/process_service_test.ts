@@ -8,6 +8,7 @@ import { currentBootId, processInfo, sendSignal } from "../../../updater/service
 import type { ProcessService } from "../../../updater/services/supervisor/process_service.ts";
 import {
   aliveLines,
+  canRunProgram,
   createProcessRoot,
   isActive,
   openService,
@@ -161,20 +162,21 @@ Deno.test("the agent has a clean environment and its configuration", async () =>
   }
 });
 
-const isRoot = Deno.uid() === 0;
+const NOBODY = { uid: 65_534, gid: 65_534 };
+const canRunAsNobody = Deno.uid() === 0 && canRunProgram(NOBODY);
 
 Deno.test({
   name: `the agent runs as its user with no groups or new privileges, and can notify${
-    isRoot ? "" : " (skipped: needs root)"
+    canRunAsNobody ? "" : " (skipped: needs root, and a clone that other users can read)"
   }`,
-  ignore: !isRoot,
+  ignore: !canRunAsNobody,
   fn: async () => {
     await using root = await createProcessRoot();
     await Deno.chmod(root.root, 0o755);
     await root.use(READY);
     // Where the program notes its starts.
     await Deno.chmod(root.paths.agentConfig.slice(0, root.paths.agentConfig.lastIndexOf("/")), 0o777);
-    const service = await openService(root, { user: { uid: 65_534, gid: 65_534 } });
+    const service = await openService(root, { user: NOBODY });
     try {
       assertEquals((await service.start()).kind, "ready");
       const { mainPid } = await service.show();
