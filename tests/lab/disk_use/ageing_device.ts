@@ -20,8 +20,11 @@ const MIB = 1_024 * 1_024;
 const WAIT_MS = 180_000;
 /** The space that is free before the first round, in bytes: three agents, the updater's margin, and some images. */
 const FREE_BYTES = 450 * MIB;
-/** More than is free beside one agent, in bytes. Zeros compress, so only Podman finds out that they do not fit. */
-const TOO_LARGE_BYTES = 400 * MIB;
+/**
+ * More than is free beside the first image, in bytes, even before the first compiled agent arrives. Zeros compress, so only
+ * Podman finds out that they do not fit.
+ */
+const TOO_LARGE_BYTES = FREE_BYTES;
 const NOISE_BYTES = 2 * MIB;
 /** The latest moment of a mishap after Podman has begun to unpack, in ms: about when it has the image. */
 const PULL_MS = 1_000;
