@@ -23,7 +23,7 @@ import { fleetAccountsConfig } from "../../../testing/servers/nats/server_config
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { startTlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
 import { memoryOf } from "../../fleet/meters.ts";
-import { type Readings, renderColumns } from "../../fleet/report.ts";
+import { type Readings, renderColumns, renderNumber } from "../../fleet/report.ts";
 import { buildBaseline } from "../../measure/baseline.ts";
 import { watchActivity } from "./activity.ts";
 
@@ -97,6 +97,12 @@ async function measureDevice(device: FleetDevice, seconds: number): Promise<Read
   return { ...Object.fromEntries(figures), "files changed": changed.length };
 }
 
+function renderPodmanMemory({ pid }: PodmanService): string {
+  if (pid === undefined) throw new Error("Cannot measure Podman's service: it does not run");
+  const { privateMib, residentMib } = memoryOf(pid);
+  return `Podman's service, MiB: ${renderNumber(privateMib)} of private memory, ${renderNumber(residentMib)} of RSS\n`;
+}
+
 /** Prints a table, and returns the exit code. */
 export async function benchRest(args: readonly string[], write: Write): Promise<number> {
   const options = { seconds: { type: "string", default: "300" }, baseline: { type: "string" } } as const;
@@ -111,8 +117,10 @@ export async function benchRest(args: readonly string[], write: Write): Promise<
   await using undo = new AsyncDisposableStack();
   const bare = setupsFor(baseline);
   const deployed: Setups = {};
+  let podman: PodmanService | undefined;
   if (whyNoPodman === undefined) {
-    const { socket } = undo.adopt(await PodmanService.start(), (podman) => podman.close());
+    podman = undo.adopt(await PodmanService.start(), (service) => service.close());
+    const { socket } = podman;
     for (const [id, setup] of Object.entries(bare)) deployed[`${id}-deployed`] = { ...setup, podmanSocket: socket };
   }
   const fleet = await startFleet({ ...bare, ...deployed }, undo);
@@ -126,5 +134,6 @@ export async function benchRest(args: readonly string[], write: Write): Promise<
     fleet.devices.map(async (device) => [device.id, await measureDevice(device, seconds)]),
   );
   write(renderColumns("device", { ...Object.fromEntries(columns), aim: AIMS }));
+  if (podman !== undefined) write(renderPodmanMemory(podman));
   return 0;
 }

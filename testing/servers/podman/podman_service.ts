@@ -119,6 +119,11 @@ export class PodmanService {
     return `${this.directory}/podman.sock`;
   }
 
+  /** The process id of the service. Undefined after {@link kill}. */
+  get pid(): number | undefined {
+    return this.#child?.pid;
+  }
+
   /** The home folder of its user. */
   get home(): string {
     return `${this.directory}/home`;

@@ -42,8 +42,8 @@ function median(values: readonly number[]): number {
   return Math.round(sorted[Math.floor(sorted.length / 2)] ?? Number.NaN);
 }
 
-/** Idle: both have settled, which the second heartbeat of a boot shows. */
-async function noteMemory(lab: LabFleet, note: NoteFigure): Promise<void> {
+/** Notes the memory of both programs once they are idle, which a new heartbeat shows. */
+async function noteMemory(lab: LabFleet, after: "upgrades" | "boot", note: NoteFigure): Promise<void> {
   const first = await lab.heartbeat();
   await waitUntil("the next heartbeat", async () => await lab.heartbeat() !== first, 30_000);
   for (const [name, unit] of [["agent", AGENT], ["updater", UPDATER]] as const) {
@@ -51,11 +51,11 @@ async function noteMemory(lab: LabFleet, note: NoteFigure): Promise<void> {
     const [resident = "0", anonymous = "0"] = (await lab.device.sh(
       `awk '/^VmRSS|^RssAnon/ { print $2 }' /proc/${pid}/status`,
     )).split("\n");
-    note(`${name}_rss_mib`, Math.round(Number(resident) / 1_024));
-    note(`${name}_private_mib`, Math.round(Number(anonymous) / 1_024));
+    note(`${name}_rss_after_${after}_mib`, Math.round(Number(resident) / 1_024));
+    note(`${name}_private_after_${after}_mib`, Math.round(Number(anonymous) / 1_024));
     // Both programs run on the same runtime, whose pages they share.
     const shared = await lab.device.sh(`awk '/^Pss:/ { print $2 }' /proc/${pid}/smaps_rollup`);
-    note(`${name}_proportional_mib`, Math.round(Number(shared) / 1_024));
+    note(`${name}_proportional_after_${after}_mib`, Math.round(Number(shared) / 1_024));
   }
 }
 
@@ -127,6 +127,7 @@ function figuresOf(form: BinaryForm): Scenario["run"] {
   return async (lab, note) => {
     const { device } = lab;
     await noteGaps(lab, form, note);
+    await noteMemory(lab, "upgrades", note);
     await noteRollbacks(lab, form, note);
     await device.shutDown("reboot");
     // This boot reads the programs anew, since what was cached of the device's disk went with its mount. Around each page that
@@ -136,7 +137,7 @@ function figuresOf(form: BinaryForm): Scenario["run"] {
     const userspaceUs = Number(await device.sh("systemctl show -p UserspaceTimestampMonotonic --value"));
     const activeUs = Number(await device.property(AGENT, "ActiveEnterTimestampMonotonic"));
     note("boot_to_ready_ms", Math.round((activeUs - userspaceUs) / 1_000));
-    await noteMemory(lab, note);
+    await noteMemory(lab, "boot", note);
   };
 }
 
