@@ -40,7 +40,12 @@ async function openDevice() {
     createBuckets,
     loseBucket: () => broker.deleteBucket(BUCKETS.devicePackages),
     restart: () => publisher = new PackagePublisher(options),
-    install: (version: string) => writeDpkgStatus(root, dpkgStanza("openssl", version)),
+    async install(version: string) {
+      await writeDpkgStatus(root, dpkgStanza("openssl", version));
+      // Two real writes can fall into one tick of the kernel's clock, even if a heartbeat of the fake clock lies between them.
+      const now = new Date(clock.nowMs());
+      await Deno.utime(`${root}/var/lib/dpkg/status`, now, now);
+    },
     /** The requests of the heartbeats in that time. */
     async requestsIn(ms = 30_000) {
       for (let passedMs = 0; passedMs < ms; passedMs += 30_000) {
