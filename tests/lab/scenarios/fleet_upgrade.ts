@@ -13,6 +13,7 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { SECOND_RELEASE, SEVENTH_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
@@ -190,6 +191,18 @@ async function switchRelease(site: Site, folder: "release" | "earlier", version:
   await assertWhole("the agent");
 }
 
+/**
+ * Returns `fleetctl status` once it no longer misses the operator. An operator sends its first heartbeat a minute after it
+ * starts, so an upgrade and a downgrade within that minute leave a gap that the status reports.
+ */
+function statusAfterRestart(server: Device): Promise<string> {
+  const read = async () => {
+    const status = await type(server, "fleetctl status");
+    return status.includes("(OperatorDown)") ? null : status;
+  };
+  return waitUntil("the operator's first heartbeat", read, 120_000, 2_000);
+}
+
 /** Gives the container a new secret, and checks that its replacement finds the data of all its `starts`. */
 async function changeContainer({ server }: Site, secret: string, starts: number): Promise<void> {
   await type(server, `printf hush | fleetctl secret set ${secret} --group edge --yes`);
@@ -197,7 +210,7 @@ async function changeContainer({ server }: Site, secret: string, starts: number)
   await apply(server, "FleetDeployment", "web", { ...TARGETS, soakSeconds: 0, podmanV0: { containers: [changed] } });
   await untilReady(server, "deployment web");
   assertEquals((await type(server, `fleetctl logs ${ID} web/app`)).match(/started/g)?.length, starts);
-  assertMatch(await type(server, "fleetctl status"), /Nothing needs you/);
+  assertMatch(await statusAfterRestart(server), /Nothing needs you/);
 }
 
 async function upgradeFleet(lab: LabFleet, { commit, goesBack, login }: EarlierFleet): Promise<void> {
