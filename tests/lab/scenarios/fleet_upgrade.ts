@@ -192,15 +192,19 @@ async function switchRelease(site: Site, folder: "release" | "earlier", version:
 }
 
 /**
- * Returns `fleetctl status` once it no longer misses the operator. An operator sends its first heartbeat a minute after it
+ * Returns `fleetctl status` once the operator's heartbeats arrive. An operator sends its first heartbeat a minute after it
  * starts, so an upgrade and a downgrade within that minute leave a gap that the status reports.
  */
-function statusAfterRestart(server: Device): Promise<string> {
-  const read = async () => {
-    const status = await type(server, "fleetctl status");
-    return status.includes("(OperatorDown)") ? null : status;
+async function statusAfterRestart(server: Device): Promise<string> {
+  let status = "";
+  const hasHeartbeat = async () => {
+    status = await type(server, "fleetctl status");
+    return !status.includes("Its heartbeats have stopped");
   };
-  return waitUntil("the operator's first heartbeat", read, 120_000, 2_000);
+  await waitUntil("the operator's first heartbeat", hasHeartbeat, 120_000, 2_000).catch((cause) => {
+    throw new Error(`The last status was:\n${status}`, { cause });
+  });
+  return status;
 }
 
 /** Gives the container a new secret, and checks that its replacement finds the data of all its `starts`. */
