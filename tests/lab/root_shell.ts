@@ -18,11 +18,12 @@ export async function copy(path: string, from: Device, to: Device): Promise<void
   assertEquals((await to.exec(["sh", "-c", "base64 -d | tar -C /root -x"], archive)).code, 0);
 }
 
-/** Repeats commands until their output matches. */
-export async function shows(machine: Device, commands: string, pattern: RegExp): Promise<void> {
+/** Repeats commands until their output matches, and returns that output. */
+export async function shows(machine: Device, commands: string, pattern: RegExp): Promise<string> {
   let output = "";
   const matches = async () => pattern.test(output = await type(machine, commands));
   await waitUntil(`${pattern} from ${commands}`, matches, 120_000, 2_000).catch((cause) => {
     throw new Error(`The last output was:\n${output}`, { cause });
   });
+  return output;
 }

@@ -71,9 +71,9 @@ async function container({ till }: Site): Promise<{ image: string; startedAtMs: 
   return { image: ImageName, startedAtMs: Date.parse(State.StartedAt) };
 }
 
-function runs({ server }: Site, id: string, image: string): Promise<void> {
+async function runs({ server }: Site, id: string, image: string): Promise<void> {
   const row = new RegExp(`web/app +${DOWNLOADS.name}/${image} +sha256:\\w+ +running +\\S+ +0$`, "m");
-  return shows(server, `fleetctl get devices ${id} --containers`, row);
+  await shows(server, `fleetctl get devices ${id} --containers`, row);
 }
 
 async function restartFrozen(site: Site, id: string): Promise<void> {

@@ -13,7 +13,6 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import { SECOND_RELEASE, SEVENTH_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
@@ -195,16 +194,10 @@ async function switchRelease(site: Site, folder: "release" | "earlier", version:
  * Returns `fleetctl status` once the operator's heartbeats arrive. An operator sends its first heartbeat a minute after it
  * starts, so an upgrade and a downgrade within that minute leave a gap that the status reports.
  */
-async function statusAfterRestart(server: Device): Promise<string> {
-  let status = "";
-  const hasHeartbeat = async () => {
-    status = await type(server, "fleetctl status");
-    return !status.includes("Its heartbeats have stopped");
-  };
-  await waitUntil("the operator's first heartbeat", hasHeartbeat, 120_000, 2_000).catch((cause) => {
-    throw new Error(`The last status was:\n${status}`, { cause });
-  });
-  return status;
+function statusAfterRestart(server: Device): Promise<string> {
+  // The semicolon matters: a stopped callout is reported in the same words with a colon, and must fail the scenario.
+  const withoutHeartbeatGap = /^(?!.*Its heartbeats have stopped;)/s;
+  return shows(server, "fleetctl status", withoutHeartbeatGap);
 }
 
 /** Gives the container a new secret, and checks that its replacement finds the data of all its `starts`. */

@@ -76,8 +76,8 @@ async function makeDevices({ folder, downloads, dns, create, server, squid }: Wo
   return { open, firewalled, proxied };
 }
 
-function ready(device: LabDevice): Promise<void> {
-  return shows(device, `systemctl is-active ${AGENT} || :`, /^active$/);
+async function ready(device: LabDevice): Promise<void> {
+  await shows(device, `systemctl is-active ${AGENT} || :`, /^active$/);
 }
 
 async function idOf(device: LabDevice): Promise<string> {
@@ -128,8 +128,8 @@ async function assertRollouts({ server, downloads }: World, devices: readonly La
 }
 
 /** A request for logs succeeds only while the device is connected. */
-function answers(server: LabDevice, id: string): Promise<void> {
-  return shows(server, `fleetctl logs ${id} >/dev/null && echo answered || :`, /answered/);
+async function answers(server: LabDevice, id: string): Promise<void> {
+  await shows(server, `fleetctl logs ${id} >/dev/null && echo answered || :`, /answered/);
 }
 
 async function reboot(device: LabDevice): Promise<void> {
