@@ -21,15 +21,27 @@ export const OMISSIONS: readonly Omission[] = [
     paths: ["tests/conformance/resource_store_kubernetes_test.ts", "tests/conformance/oldest_nats_test.ts"],
   },
   {
-    what: "random stories of whole fleets",
+    what: "stories of whole fleets, and random releases",
+    suite: "simulation",
+    paths: ["tests/simulation/fleet/", "tests/simulation/releases/release_model_test.ts"],
+  },
+  {
+    what: "secrets, removals, staged images and lost buckets in deployments",
     suite: "simulation",
     paths: [
-      "tests/simulation/fleet/drawer_test.ts",
-      "tests/simulation/fleet/every_episode_test.ts",
-      "tests/simulation/fleet/fleet_model_test.ts",
-      "tests/simulation/fleet/stack_crashes_test.ts",
-      "tests/simulation/fleet/weeks/",
-      "tests/simulation/fleet/window_model_test.ts",
+      "tests/simulation/deployments/secrets_test.ts",
+      "tests/simulation/deployments/removal_test.ts",
+      "tests/simulation/deployments/staging_test.ts",
+      "tests/simulation/deployments/lost_buckets_test.ts",
+    ],
+  },
+  {
+    what: "a power cut or a failing disk at every step of an agent upgrade",
+    suite: "simulation",
+    paths: [
+      "tests/simulation/crash/power_cut_test.ts",
+      "tests/simulation/crash/fault_matrix_test.ts",
+      "tests/simulation/crash/read_only_disk_test.ts",
     ],
   },
   {
@@ -62,16 +74,23 @@ export const OMISSIONS: readonly Omission[] = [
     paths: ["tests/integration/apt/settings_package_test.ts", "tests/integration/updater/fleet_packages_test.ts"],
   },
   {
-    what: "cut connections, lost writes, killed operators and the examples in the help",
+    what: "cut connections, lost writes, and killed or competing operators",
     suite: "integration",
     paths: [
       "tests/integration/nats/cut_points_test.ts",
+      "tests/integration/nats/bus_faults_test.ts",
       "tests/integration/operator/faults_test.ts",
       "tests/integration/operator/deployment_faults_test.ts",
       "tests/integration/operator/deployment_kill_test.ts",
       "tests/integration/operator/task_kill_test.ts",
-      "tests/integration/fleetctl/help_examples_test.ts",
+      "tests/integration/operator/two_operators_test.ts",
+      "tests/integration/operator/deployment_operators_test.ts",
     ],
+  },
+  {
+    what: "the examples in the help, and what each command can remove",
+    suite: "integration",
+    paths: ["tests/integration/fleetctl/help_examples_test.ts", "tests/integration/fleetctl/consequences_test.ts"],
   },
   {
     what: "the builds, installer, dashboard, demo, manual's examples and failing upgrades",
