@@ -21,12 +21,12 @@ export const OMISSIONS: readonly Omission[] = [
     paths: ["tests/conformance/resource_store_kubernetes_test.ts", "tests/conformance/oldest_nats_test.ts"],
   },
   {
-    what: "stories of whole fleets, and random releases",
+    what: "stories of whole fleets, and random rollouts of releases",
     suite: "simulation",
     paths: ["tests/simulation/fleet/", "tests/simulation/releases/release_model_test.ts"],
   },
   {
-    what: "secrets, removals, staged images and lost buckets in deployments",
+    what: "secrets, removals, staged rollouts and lost buckets in deployments",
     suite: "simulation",
     paths: [
       "tests/simulation/deployments/secrets_test.ts",
