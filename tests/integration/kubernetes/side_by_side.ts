@@ -257,6 +257,12 @@ test("a fleet moves into a cluster and back without a restart or a second upgrad
     await fleetctl("apply -f -", input);
   }
   await reaches("Failed");
+  // If `good` took the device over before the rollout of `bad` had recorded the failure, cleaning up that record would
+  // take two more writes. The second could come after the move, and change the bucket's revision.
+  await waitUntil("the rollout to record the failure", async () => {
+    const rollout = (await embedded.get("AgentRelease", "bad"))?.status?.rollout;
+    return rollout?.waves?.[0]?.started === 1 && rollout.soaking === undefined;
+  }, WAIT_MS);
   // From here on, only the device's status remembers the failure.
   await fleetctl("apply -f -", manifest("AgentRelease", "good", { ...RELEASE, version: "1.2.0", priority: 1 }));
   await reaches("UpToDate");
