@@ -44,7 +44,7 @@ export async function assertLeavesNothing(program: string, system: LabSystem): P
   child.kill("SIGKILL");
   await child.status;
   await waitUntil("every process of the device to end", async () => (await processesOf(directory)).length === 0);
-  await Deno.remove(directory, { recursive: true });
+  await removeRunFolder(directory);
   return directory;
 }
 
