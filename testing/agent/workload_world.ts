@@ -27,6 +27,8 @@ class WorkloadLife {
   /** What was shown, newest last, as `web-1 ready` or `web-1 failed StartFailed`. */
   readonly shown: string[] = [];
   views: readonly DeploymentView[] = [];
+  /** How often the loop has told the watchdog that it makes progress. */
+  progressReports = 0;
   readonly loop: WorkloadLoop;
   readonly #ending = new AbortController();
   readonly ended: Promise<void>;
@@ -57,7 +59,7 @@ class WorkloadLife {
       },
       unusedImages: UNUSED_IMAGES_KEPT,
       provenMs: CONTAINER_PROVEN_MS,
-      onProgress: () => {},
+      onProgress: () => void this.progressReports++,
     });
     this.ended = this.loop.run(this.#ending.signal);
     this.ended.catch(() => {});

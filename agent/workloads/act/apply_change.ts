@@ -181,7 +181,10 @@ async function switchWorkload(
   await options.abandon(outcome);
   // The new containers are stopped in parallel, because an agent that is shutting down has limited time. Failures are
   // ignored, because Podman 3 fails to stop a container that never ran.
-  await settleAll([...created.values()].map((id) => succeeds(() => callEngine("stop", () => options.engine.stop(id)))));
+  await settleAll([...created.values()].map(async (id) => {
+    await succeeds(() => callEngine("stop", () => options.engine.stop(id)));
+    options.onProgress();
+  }));
   const isDown = !await settle(change, options);
   return isDown && outcome.kind === "rolled-back" ? { ...outcome, isDown } : outcome;
 }

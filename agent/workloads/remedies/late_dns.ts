@@ -211,7 +211,7 @@ export class LateDns {
       this.#restarted.add(one.container.id);
       await announceStop({ kind: "late-dns", ...one });
     }
-    await Promise.allSettled(late.map(({ container }) => engine.stop(container.id)));
+    await Promise.allSettled(late.map(({ container }) => engine.stop(container.id).finally(onProgress)));
     for (const one of late.filter(({ wanted }) => !wanted.dependsOn?.length)) {
       onProgress();
       await identities.start(one, one.container.id).catch(() => {});
