@@ -6,7 +6,6 @@
 import { type Decoded, integer, list, object } from "../../../contracts/core/codec.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
-import { CONTAINER_STOP_MAX_S } from "../../../contracts/core/limits.ts";
 import { OWN_LABEL_PREFIX } from "../../../contracts/containers/podman_workload.ts";
 import { systemClock, withDeadline } from "../../../lib/deadline.ts";
 import { filesOf } from "../../../lib/packed_files.ts";
@@ -51,8 +50,8 @@ import {
   inspectRequest,
   PodmanApi,
   readVersions,
+  stopRequest,
 } from "../api/podman_api.ts";
-import { PODMAN_REQUEST_TIMEOUT_MS } from "../api/podman_http.ts";
 import { PodmanAddresses } from "../network/podman_addresses.ts";
 import { PodmanNetworking } from "../network/podman_networking.ts";
 import { isCarrierName } from "../pull/carrier_image.ts";
@@ -82,7 +81,7 @@ import type { LoanTerms, ReserveLoans } from "../disk/reserve_loans.ts";
 import { IncompleteImages } from "../pull/incomplete_images.ts";
 import { type DownloadSettings, ResumingPull } from "../pull/resuming_pull.ts";
 import { engineReference, type LogSettings, specGenerator } from "../containers/spec_generator.ts";
-import { signalAndWait } from "../containers/stop_signal.ts";
+import { FullDiskStops } from "../containers/full_disk_stops.ts";
 import { deleteVolume, keepVolume } from "../volumes/volume_keepers.ts";
 
 /**
@@ -161,6 +160,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly #incomplete: IncompleteImages | undefined;
   readonly #loans: ReserveLoans | undefined;
   readonly #dead: DeadContainers;
+  readonly #fullDiskStops: FullDiskStops;
   readonly #logSettings: LogSettings;
   readonly #registryAuthFile: string | undefined;
   readonly #machineRoot: string;
@@ -176,6 +176,7 @@ export class PodmanEngine implements ContainerEngine {
     this.#api = new PodmanApi(socketPath, options.requestTimeoutMs);
     this.secretStore = new PodmanSecrets(this.#api, () => this.#trySync(), (step) => this.withRoom(step));
     this.#dead = new DeadContainers(this.#api, (step) => this.withRoom(step));
+    this.#fullDiskStops = new FullDiskStops(this.#api, systemClock, (step) => this.withRoom(step));
     this.#health = new HealthChecks(this.#api, systemClock);
     this.#pastRuns = new PastRuns(this.#api);
     this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
@@ -621,16 +622,13 @@ export class PodmanEngine implements ContainerEngine {
     using _ = await this.#commands?.duringStop(id);
     this.#pastRuns.beforeStop(id);
     if (!await this.#loans?.wouldLend()) return await this.#stop(id, kill);
-    if (!kill) await signalAndWait(this.#api, id, systemClock, (step) => this.withRoom(step));
+    if (!kill) await this.#fullDiskStops.stop(id);
     await this.withRoom(() => this.#stop(id, true));
   }
 
   async #stop(id: string, kill: boolean): Promise<void> {
-    const what = `stop ${id.slice(0, 12)}`;
-    // Unless the query sets `timeout`, Podman waits for the container's own stop timeout. So the request must allow for
-    // the longest stop timeout that a container can have.
-    const timeoutMs = CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS;
-    const request = { what, method: "POST", path: `${containerPath(id)}/stop`, timeoutMs } as const;
+    const request = stopRequest(id);
+    const { what } = request;
     for (let tries = 0; tries < STOP_TRIES_MAX; tries++) {
       const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
       const { status } = await this.#api.expect({ ...request, ...query }, [204, 304, 404]).catch(async (error) => {

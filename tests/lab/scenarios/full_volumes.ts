@@ -9,7 +9,7 @@ import type { WorkloadContainer } from "../../../contracts/containers/podman_wor
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, DEVICE_ID, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { type Fleetctl, GROUP, withOperator } from "../lab_operator.ts";
-import { APP_IMAGE, askPodman, importAppImage, PODMAN_STORAGE, podmanSocket } from "../lab_podman.ts";
+import { APP_IMAGE, askPodman, importAppImage, LIST_DEPLOYED, PODMAN_STORAGE, podmanSocket } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
@@ -17,11 +17,24 @@ const MIB = 1_024 * 1_024;
 const DATA = `${PODMAN_STORAGE}/volumes/data/_data`;
 const OPTIONS = { ...WORKLOAD_OPTIONS, startTimeoutSec: 240 };
 
-/** Serves its volume. While the file `bulk` is there, it takes all free space twenty times a second. */
+/**
+ * Serves its volume. While the file `bulk` is there, it takes all free space twenty times a second. It appends through
+ * a descriptor, so that it never creates the file again just after a test has removed it.
+ */
 const TILL = `[ -e /data/sales ] || echo kept $RANDOM >/data/sales
   busybox httpd -p 80 -h /data
   trap 'busybox rm -f /data/lock; exit 0' TERM
-  while sleep 0.05; do [ -e /data/bulk ] && busybox dd if=/dev/zero bs=4k count=8192 >>/data/bulk 2>/dev/null; done`;
+  while sleep 0.05; do
+    [ -e /data/bulk ] && busybox dd if=/dev/zero bs=4k count=8192 2>/dev/null 3</data/bulk >>/proc/self/fd/3
+  done`;
+/** On its stop signal, it removes `lock`, waits for the test to remove `bulk`, and exits. */
+const SLOW_TO_STOP = TILL.replace("exit 0", "while [ -e /data/bulk ]; do sleep 0.05; done; exit 0");
+/** Keeps a file of its own in the volume until it gets its stop signal. */
+const CLERK = `mark=$(busybox mktemp /data/clerk.XXXXXX)
+  trap 'busybox rm $mark; exit 0' TERM
+  while sleep 0.2; do :; done`;
+/** More containers than the agent stops at a time on a full disk. */
+const CLERKS = Array.from({ length: 9 }, (_, index) => `clerk-${index}`);
 const CLEAN = "busybox rm -f /data/bulk";
 const PORTS = [{ hostPort: 8080, containerPort: 80 }];
 
@@ -38,10 +51,16 @@ class Shop {
     this.#fleetctl = fleetctl;
   }
 
-  async deploy(name: string, script: string, more: Partial<WorkloadContainer> = { ports: PORTS }): Promise<void> {
+  async deploy(
+    name: string,
+    script: string,
+    more: Partial<WorkloadContainer> = { ports: PORTS },
+    containerNames = ["app"],
+  ): Promise<void> {
     const volumes = [{ type: "named", source: "data", target: "/data" }];
     const command = ["/bin/sh", "-c", script];
-    const containers = [{ name: "app", image: APP_IMAGE, pullPolicy: "never", command, volumes, ...more }];
+    const container = { image: APP_IMAGE, pullPolicy: "never", command, volumes, ...more };
+    const containers = containerNames.map((name) => ({ name, ...container }));
     const spec = { allowedGroups: [GROUP], targetSelector: {}, soakSeconds: 0, podmanV0: { containers } };
     const manifest = { apiVersion: "fleet.nationtech.io/v1alpha1", kind: "FleetDeployment", metadata: { name }, spec };
     await Deno.writeTextFile(`${this.#lab.fleet.directory}/${name}.json`, JSON.stringify(manifest));
@@ -156,6 +175,56 @@ const whileWriting: Scenario = {
     }),
 };
 
+const roomAtExit: Scenario = {
+  name: "volume-full-stop",
+  title: "a container that is stopped on a full disk does not start again if the disk has room when it exits",
+  options: OPTIONS,
+  run: (lab) =>
+    withShop(lab, async (shop, fleetctl) => {
+      const { device } = lab;
+      const first = await shop.listed();
+      await shop.deploy("till", SLOW_TO_STOP, { ports: PORTS, stopTimeoutSeconds: 30 });
+      await until("the new till", async () => ![undefined, 0, first?.Pid].includes((await shop.listed())?.Pid));
+      await shop.untilRecovered();
+      const stopped = await shop.listed();
+      await shop.fillDisk();
+      await fleetctl("delete", "deployment", "till", "--yes");
+      await until("the stop signal", async () => await device.sh(`ls ${DATA} | xargs`) === "bulk sales");
+      // With the agent suspended, Podman alone decides what follows the exit.
+      await device.sh(`systemctl kill --kill-who=main --signal=STOP ${AGENT}; rm ${DATA}/bulk`);
+      try {
+        const settled = await waitUntil("Podman to clean up or restart the till", async () => {
+          const listed = await shop.listed();
+          const isRestarted = listed?.State === "running" && listed.Pid !== stopped?.Pid;
+          return isRestarted || listed?.State === "exited" ? listed : null;
+        });
+        assertEquals(settled.State, "exited");
+      } finally {
+        await device.sh(`systemctl kill --kill-who=main --signal=CONT ${AGENT}`);
+      }
+      await until("the removal", async () => await shop.listed() === undefined);
+    }),
+};
+
+const manyStops: Scenario = {
+  name: "volume-full-many",
+  title: "each of nine containers acts on its stop signal when their deployment is deleted on a full disk",
+  options: OPTIONS,
+  run: (lab) =>
+    withShop(lab, async (shop, fleetctl) => {
+      const { device } = lab;
+      const countMarks = async () => Number(await device.sh(`ls ${DATA} | grep -c clerk || true`));
+      await shop.deploy("clerks", CLERK, { stopTimeoutSeconds: 30 }, CLERKS);
+      await until("the clerks to run", async () => await countMarks() === CLERKS.length);
+      await shop.fillDisk();
+      await fleetctl("delete", "deployment", "clerks", "--yes");
+      await until("the removal", async () => JSON.parse(await askPodman(device, LIST_DEPLOYED)).length === 1);
+      assertEquals(await countMarks(), 0);
+      await device.sh(`rm ${DATA}/bulk`);
+      await shop.untilRecovered();
+    }),
+};
+
 const unnoticedExits: Scenario = {
   name: "dead-containers",
   title: "a container runs again after it has died together with its monitor, or on a full disk",
@@ -179,4 +248,4 @@ const unnoticedExits: Scenario = {
     }),
 };
 
-export const FULL_VOLUMES: readonly Scenario[] = [afterReboot, whileWriting, unnoticedExits];
+export const FULL_VOLUMES: readonly Scenario[] = [afterReboot, whileWriting, roomAtExit, manyStops, unnoticedExits];
