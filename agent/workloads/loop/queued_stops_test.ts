@@ -4,6 +4,7 @@
  * @module
  */
 import { assertGreater } from "@std/assert";
+import { RESTART_BEGINS_WITHIN_MS } from "../../../contracts/history/restart.ts";
 import { app, idOf, storyTest } from "../../../testing/agent/workload_stories.ts";
 import type { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
 import { entryOf } from "../../../testing/samples/workload_samples.ts";
@@ -28,6 +29,16 @@ storyTest("each stop of a restart for a name server counts as progress", async (
   for (const name of ["api", "db"]) networking.nameServersOf.set(idOf(world, name), []);
   networking.deviceNameServers = ["192.0.2.1"];
   await assertProgressBetweenStops(world, /^stop /);
+}, stackOf("1"));
+
+storyTest("each stop of a requested restart counts as progress", async (world) => {
+  const answer = world.life.loop.restart(
+    { deployment: "web-1" },
+    RESTART_BEGINS_WITHIN_MS,
+    new AbortController().signal,
+  );
+  await assertProgressBetweenStops(world, /^stop /);
+  await world.clock.advanceUntil(answer, 60_000);
 }, stackOf("1"));
 
 storyTest("each stop of a rollback counts as progress", async (world) => {

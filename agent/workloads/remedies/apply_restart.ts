@@ -50,6 +50,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
       if (!isFleetError(error) && !(error instanceof StepFailure)) throw error;
       problems.set(one.name, `${one.name}: ${errorText(error)}`);
     }
+    options.onProgress();
   };
   const containersWithoutProblem = () => containers.filter(({ name }) => !problems.has(name));
 
