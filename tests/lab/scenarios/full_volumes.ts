@@ -9,7 +9,7 @@ import type { WorkloadContainer } from "../../../contracts/containers/podman_wor
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, DEVICE_ID, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { type Fleetctl, GROUP, withOperator } from "../lab_operator.ts";
-import { APP_IMAGE, askPodman, importAppImage, LIST_DEPLOYED, PODMAN_STORAGE, podmanSocket } from "../lab_podman.ts";
+import { APP_IMAGE, askPodman, importAppImage, PODMAN_STORAGE, podmanSocket } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
@@ -208,18 +208,19 @@ const roomAtExit: Scenario = {
 
 const manyStops: Scenario = {
   name: "volume-full-many",
-  title: "each of nine containers acts on its stop signal when their deployment is deleted on a full disk",
+  title: "each of nine containers acts on its stop signal when they are restarted together on a full disk",
   options: OPTIONS,
   run: (lab) =>
     withShop(lab, async (shop, fleetctl) => {
       const { device } = lab;
-      const countMarks = async () => Number(await device.sh(`ls ${DATA} | grep -c clerk || true`));
+      const listMarks = async () =>
+        (await device.sh(`ls ${DATA}`)).split("\n").filter((name) => name.includes("clerk"));
       await shop.deploy("clerks", CLERK, { stopTimeoutSeconds: 30 }, CLERKS);
-      await until("the clerks to run", async () => await countMarks() === CLERKS.length);
+      await until("the clerks to run", async () => (await listMarks()).length === CLERKS.length);
+      const firstMarks = await listMarks();
       await shop.fillDisk();
-      await fleetctl("delete", "deployment", "clerks", "--yes");
-      await until("the removal", async () => JSON.parse(await askPodman(device, LIST_DEPLOYED)).length === 1);
-      assertEquals(await countMarks(), 0);
+      await fleetctl("restart", DEVICE_ID, "clerks");
+      assertEquals((await listMarks()).filter((mark) => firstMarks.includes(mark)), []);
       await device.sh(`rm ${DATA}/bulk`);
       await shop.untilRecovered();
     }),
