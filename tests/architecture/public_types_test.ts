@@ -16,7 +16,7 @@ const nodes: Record<string, { module_doc: { doc: string }; symbols: DocSymbol[] 
 const symbols = Object.values(nodes).flatMap((node) => node.symbols);
 
 /** What `mod.ts` has gained since the last recorded release. Each name here is promised for good. */
-const ADDED_EXPORTS: readonly string[] = ["UndoneSettings"];
+const ADDED_EXPORTS: readonly string[] = [];
 
 Deno.test("the generated documentation opens with the essential names, and leaves out the deprecated ones", async () => {
   const essentials = await Deno.readTextFile(new URL("../../lib/public/essentials.ts", import.meta.url));
@@ -30,7 +30,7 @@ Deno.test("the generated documentation opens with the essential names, and leave
 });
 
 Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {
-  const released = await Deno.readTextFile(new URL("../compatibility/fixtures/e847f62/exports.txt", import.meta.url));
+  const released = await Deno.readTextFile(new URL("../compatibility/fixtures/8ac0292/exports.txt", import.meta.url));
   const chosen = new Set([...released.trim().split("\n").map((line) => line.split(" ")[0]), ...ADDED_EXPORTS]);
   const exported = new Set([...symbols.map(({ name }) => name), ...Object.keys(library)]);
   assertEquals(exported.symmetricDifference(chosen), new Set());

@@ -151,6 +151,8 @@ image push-deltas registry.example/app:2 --from 1 --output json --registry-ca-fi
 image push-deltas registry.example/app:2 --from 1 --registry-user robot --registry-password-file f
 nats init --help-desk
 nats init --no-help-desk
+exec --user app device-1 web/app -- id
+image push-deltas registry.example/app:2 --from 1 --allow-missing-from
 `.trim().split("\n");
 
 Deno.test("every command and option of the earlier fleetctl is accepted", async () => {

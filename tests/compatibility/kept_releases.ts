@@ -25,6 +25,9 @@ export const SIXTH_RELEASE = "6ffc9c83f9c042de7cdbf65e4340b7b5df2177f0";
 /** Version 0.3.0, the first with support sessions, layer deltas and settings packages. */
 export const SEVENTH_RELEASE = "e847f62046c9509cd2c6eefad4939798c531a260";
 
+/** Version 0.4.0, the first with entries of schema 6, the trial of settings, and nats-server 2.15. */
+export const EIGHTH_RELEASE = "8ac029285d3814973a6ad1b658fc79305e68f37b";
+
 export const LATER_RELEASES: readonly string[] = [
   SECOND_RELEASE,
   THIRD_RELEASE,
@@ -32,6 +35,7 @@ export const LATER_RELEASES: readonly string[] = [
   FIFTH_RELEASE,
   SIXTH_RELEASE,
   SEVENTH_RELEASE,
+  EIGHTH_RELEASE,
 ];
 
 /**

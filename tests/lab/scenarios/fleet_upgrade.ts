@@ -13,7 +13,7 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { SECOND_RELEASE, SEVENTH_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
+import { EIGHTH_RELEASE, SECOND_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
@@ -39,7 +39,7 @@ const EARLIER_FLEETS: readonly EarlierFleet[] = [
   { name: "password", login: "password", commit: SECOND_RELEASE },
   { name: "zitadel", login: "zitadel", commit: SECOND_RELEASE },
   { name: "token", login: "token", commit: THIRD_RELEASE },
-  { name: "latest", login: "token", commit: SEVENTH_RELEASE, goesBack: true },
+  { name: "latest", login: "token", commit: EIGHTH_RELEASE, goesBack: true },
 ];
 
 const HOST = "nats.example.com";
