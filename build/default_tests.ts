@@ -71,7 +71,11 @@ export const OMISSIONS: readonly Omission[] = [
   {
     what: "the settings package and the fleet's packages under the real dpkg and apt",
     suite: "integration",
-    paths: ["tests/integration/apt/settings_package_test.ts", "tests/integration/updater/fleet_packages_test.ts"],
+    paths: [
+      "tests/integration/apt/settings_package_test.ts",
+      "tests/integration/updater/fleet_packages_test.ts",
+      "tests/integration/updater/settings_run_test.ts",
+    ],
   },
   {
     what: "cut connections, lost writes, and killed or competing operators",

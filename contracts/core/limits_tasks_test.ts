@@ -106,6 +106,7 @@ function largestStatus() {
       withoutSources: true,
       bootFallback: true,
       bootRisk: dense(DETAIL_MAX_CHARS),
+      heldSettings: { version: short, offered: false },
     },
     failedCommand: largestReport(),
     journalUnit: short,

@@ -10,7 +10,13 @@ pure("a device info validates every field", () => {
   const updater = {
     ...info.updater,
     packageProblem: "it did not start",
-    undoneSettings: { version: "20260601.120000", verdict: "rejected", cause: "the boot ended in emergency mode" },
+    undoneSettings: {
+      version: "20260601.120000",
+      verdict: "rejected",
+      cause: "the boot ended in emergency mode",
+      held: true,
+      superseded: true,
+    },
     settingsProblem: "apply_grants failed",
   };
   const workloads = {

@@ -3,9 +3,12 @@
  *
  * @module
  */
-import { type Decoder, object, oneOfOr, text } from "../core/codec.ts";
+import { type Decoder, flag, object, oneOfOr, optional, text } from "../core/codec.ts";
 import { shortText } from "../core/formats.ts";
 import { described } from "../core/schema.ts";
+
+/** The package in which a team publishes its own settings (docs/guides/settings.md). */
+export const SETTINGS_PACKAGE = "harmony-fleet-settings";
 
 /** Maximum length of a cause or a problem of the settings, in characters. */
 export const SETTINGS_TEXT_MAX_CHARS = 256;
@@ -19,6 +22,11 @@ export const undoneSettings: Decoder<UndoneSettings> = object({
     oneOfOr(["rejected", "undecided"], "undecided"),
   ),
   cause: described("The check that the version failed.", settingsText),
+  held: described("True if apt-mark holds the package, which exempts the device from the settings.", optional(flag)),
+  superseded: described(
+    "True if the last task of a held device found that the repository no longer offers the version.",
+    optional(flag),
+  ),
 });
 /** A version of the settings that failed its trial, so that the device runs its earlier settings. */
 export type UndoneSettings = {
@@ -28,4 +36,8 @@ export type UndoneSettings = {
   readonly verdict: "rejected" | "undecided";
   /** The check that the version failed. */
   readonly cause: string;
+  /** True if `apt-mark` holds the package, which exempts the device from the settings. */
+  readonly held?: boolean;
+  /** True if the last task of a held device found that the repository no longer offers the version. */
+  readonly superseded?: boolean;
 };

@@ -128,10 +128,15 @@ export interface LedgerRun {
   readonly hasUnreachableSource?: boolean | undefined;
   /** Why the fleet's latest settings are not installed. It does not change `phase` or `reason` in the ledger. */
   readonly missingSettings?: string | undefined;
+  /**
+   * The run of apt that installs the settings. An upgrade goes through `simulating`, `downloading` and `upgrading` for
+   * that run, and then once more for the patches.
+   */
+  readonly settingsRun?: { readonly version: string; readonly hasEnded: boolean } | undefined;
   readonly summary: SystemUpgradeSummary;
   /** Why the upgrade succeeded. */
   readonly reason?: SystemUpgradeReason;
-  /** Why the upgrade failed. */
+  /** Why the upgrade failed. An upgrade that has it while `rebooting` reboots only for the trial of its settings. */
   readonly finding?: UpgradeFailure;
   readonly detail?: string;
 }
@@ -193,6 +198,7 @@ const run = object({
   skippedSources: optional(detail),
   hasUnreachableSource: optional(flag),
   missingSettings: optional(detail),
+  settingsRun: optional(object({ version: shortText, hasEnded: flag })),
   summary: systemUpgradeSummary,
   reason: optional(oneOf(SYSTEM_UPGRADE_REASONS)),
   finding: optional(failure),

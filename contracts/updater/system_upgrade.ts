@@ -221,6 +221,7 @@ export const systemUpgradeSummary: Decoder<SystemUpgradeSummary> = object({
   bootIdAfter: optional(shortText),
   bootFallback: optional(flag),
   bootRisk: optional(detail),
+  heldSettings: optional(object({ version: shortText, offered: flag })),
 });
 /** What an upgrade changed. */
 export type SystemUpgradeSummary = {
@@ -248,6 +249,13 @@ export type SystemUpgradeSummary = {
   readonly bootFallback?: boolean;
   /** Why a power cut during this upgrade could leave the device unable to boot. */
   readonly bootRisk?: string;
+  /** Settings that the device has undone, and that fail no upgrade because `apt-mark` holds the package. */
+  readonly heldSettings?: {
+    /** The version that was undone. */
+    readonly version: string;
+    /** Whether other devices may still get that version from the repository. A canary then stops its task. */
+    readonly offered: boolean;
+  };
 };
 
 const outputLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });

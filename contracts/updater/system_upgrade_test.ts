@@ -20,7 +20,13 @@ pure("a system attempt and status validate every field", () => {
   assertStrictDecoder(systemUpgradeStatus, {
     ...systemSucceeded,
     ...systemFailed,
-    summary: { ...systemSucceeded.summary, withoutSources: true, bootFallback: true, bootRisk: "firmware" },
+    summary: {
+      ...systemSucceeded.summary,
+      withoutSources: true,
+      bootFallback: true,
+      bootRisk: "firmware",
+      heldSettings: { version: "7", offered: true },
+    },
   });
 });
 

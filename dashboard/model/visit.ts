@@ -16,7 +16,7 @@ import { loadLiveness } from "../../fleet/devices/kind.ts";
 import {
   answerPackageQuery,
   PACKAGE_QUERY_FORM,
-  type PackageVersions,
+  type PackageMatches,
   parsePackageQuery,
   whyUnanswerable,
 } from "../../fleet/devices/packages.ts";
@@ -172,8 +172,11 @@ export class Visit {
   async packageMatches(
     text: string,
     devices: readonly Device[],
-  ): Promise<{ matches: PackageVersions; summary: string }> {
-    const unanswered = (why: string) => ({ matches: new Map(), summary: `Cannot filter by package: ${why}` });
+  ): Promise<{ matches: PackageMatches; summary: string }> {
+    const unanswered = (why: string) => ({
+      matches: { versions: new Map() },
+      summary: `Cannot filter by package: ${why}`,
+    });
     const query = parsePackageQuery(text);
     if (query === null) return unanswered(`expected ${PACKAGE_QUERY_FORM}`);
     const versions = await this.read(`package ${query.name}`, (fleet) => fleet.packageVersions(query.name));

@@ -139,7 +139,7 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   );
   const packageQuery = visit.query("package");
   const packages = packageQuery === undefined ? undefined : await visit.packageMatches(packageQuery, candidates);
-  const found = candidates.filter(({ metadata }) => packages?.matches.has(metadata.name) ?? true);
+  const found = candidates.filter(({ metadata }) => packages?.matches.versions.has(metadata.name) ?? true);
   const summary = packages?.summary ?? (found.length === 0 ? "No device matches." : undefined);
   const { pager, rows } = paginate(visit, found);
   const list = table(

@@ -5,9 +5,10 @@
  * @module
  */
 import { PACKAGE_VERSION_REGEXP, SOURCE_NAME_REGEXP } from "../../contracts/devices/package_list.ts";
+import { SETTINGS_PACKAGE } from "../../contracts/devices/settings.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { compareDebianVersions } from "../../lib/debian_version.ts";
-import type { Column } from "../display/blocks.ts";
+import { type Column, toned } from "../display/blocks.ts";
 import { counted } from "../display/format.ts";
 
 /**
@@ -43,9 +44,16 @@ export interface PackageQuery {
 /** Versions of one source package, by device id. */
 export type PackageVersions = ReadonlyMap<string, readonly string[]>;
 
-export interface PackageAnswer {
+/** The devices that match a query. */
+export interface PackageMatches {
   /** The matching devices, each with its matching versions. */
-  readonly matches: PackageVersions;
+  readonly versions: PackageVersions;
+  /** The version that a matching device has undone, by device id. Set only in an answer about the settings package. */
+  readonly undone?: ReadonlyMap<string, string> | undefined;
+}
+
+export interface PackageAnswer {
+  readonly matches: PackageMatches;
   /** How many devices match, have another version, lack the package, and have not reported. */
   readonly summary: string;
   /** A warning that the query probably does not mean what the user intended. */
@@ -93,9 +101,28 @@ export function answerPackageQuery(
   const others = ids.length - matches.size - lacking - unreported.length;
   const summary = `${query.name}: ${matches.size} matching, ${others} with another version, ${lacking} without it, ` +
     `${unreported.length} not reported${examplesText(unreported)}`;
-  const warnings = [renameWarning(query, devices, reported), epochWarning(query, installed)];
+  const undone = query.name === SETTINGS_PACKAGE ? undoneVersions(devices, reported) : undefined;
+  const warnings = [renameWarning(query, devices, reported), epochWarning(query, installed), undoneWarning(undone)];
   const warning = warnings.filter((text) => text !== undefined).join(". Also, ");
-  return { matches, summary, warning: warning || undefined };
+  const undoneMatches = undone && new Map(undone.entries().filter(([id]) => matches.has(id)));
+  return { matches: { versions: matches, undone: undoneMatches }, summary, warning: warning || undefined };
+}
+
+/** Finds the devices that have undone the settings that they report as installed. dpkg keeps a version after a rollback. */
+function undoneVersions(devices: readonly Device[], reported: PackageVersions): Map<string, string> {
+  const undone = new Map<string, string>();
+  for (const { metadata: { name }, status } of devices) {
+    const version = status?.undoneSettings?.version;
+    if (version !== undefined && reported.get(name)?.includes(version)) undone.set(name, version);
+  }
+  return undone;
+}
+
+/** Also counts the devices that do not match, because a query for older versions must not miss them. */
+function undoneWarning(undone: ReadonlyMap<string, string> | undefined): string | undefined {
+  if (undone === undefined || undone.size === 0) return undefined;
+  return `the installed version was undone on ${counted(undone.size, "device")}${examplesText([...undone.keys()])}, ` +
+    "where earlier settings are in effect";
 }
 
 function isMatch({ bound }: PackageQuery, version: string): boolean {
@@ -145,8 +172,12 @@ function epochWarning({ bound }: PackageQuery, installed: readonly string[]): st
 /** Adds the matching versions to a table of devices, after the devices' names. */
 export function withPackageColumn<Row extends { readonly metadata: { readonly name: string } }>(
   columns: Column<Row>[],
-  matches: PackageVersions | undefined,
+  matches: PackageMatches | undefined,
 ): Column<Row>[] {
   if (matches === undefined) return columns;
-  return columns.toSpliced(1, 0, { title: "INSTALLED", cell: ({ metadata }) => matches.get(metadata.name)?.join(",") });
+  const cell = ({ metadata: { name } }: Row) => {
+    const versions = matches.versions.get(name)?.join(",");
+    return matches.undone?.has(name) ? toned(`${versions} (undone)`, "bad") : versions;
+  };
+  return columns.toSpliced(1, 0, { title: "INSTALLED", cell });
 }

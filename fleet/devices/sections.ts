@@ -171,6 +171,7 @@ function systemUpgradeFields(
     ["Installed", namesText(summary.installed)],
     ["Removed", namesText(summary.removed)],
     ["Kept back", namesText(summary.kept)],
+    ["Settings", summary.heldSettings && `${summary.heldSettings.version} is undone, and held by apt-mark`],
     ["Downloaded", summary.downloadedBytes === undefined ? undefined : byteSize(summary.downloadedBytes)],
     ["Kernel", kernelText(summary)],
     ["Boots", summary.bootFallback ? "a copy of the earlier kernel, until an upgrade succeeds" : undefined],

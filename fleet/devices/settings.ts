@@ -19,15 +19,23 @@ interface SettingsProblem {
   readonly detail: string;
 }
 
-/** Lists the problems for `fleetctl status`. A canary has its own code, because it keeps patches from other devices. */
+/** Says why a canary stops its tasks although `apt-mark hold` exempts it from the settings. */
+export function heldCanaryText(version: string): string {
+  return `this canary has undone settings ${version}, and despite apt-mark hold it stops its tasks while the repository offers that version`;
+}
+
+/**
+ * Lists the problems for `fleetctl status`. A canary has its own code, because it keeps patches from other devices. A
+ * hold on the package ends the problem, except on a canary whose undone version is still offered.
+ */
 export function settingsProblems(device: Device): SettingsProblem[] {
   const problems: SettingsProblem[] = [];
   const undone = device.status?.undoneSettings;
-  if (undone !== undefined) {
-    problems.push({
-      code: isCanary(device.metadata) ? "CanarySettingsUndone" : "SettingsUndone",
-      detail: undoneText(undone),
-    });
+  if (undone !== undefined && !undone.held) {
+    const code = isCanary(device.metadata) ? "CanarySettingsUndone" : "SettingsUndone";
+    problems.push({ code, detail: undoneText(undone) });
+  } else if (undone?.held && !undone.superseded && isCanary(device.metadata)) {
+    problems.push({ code: "CanarySettingsUndone", detail: heldCanaryText(undone.version) });
   }
   const notApplied = notAppliedText(device.status);
   if (notApplied !== undefined) problems.push({ code: "SettingsNotApplied", detail: notApplied });
@@ -44,9 +52,10 @@ export function settingsAdvice(device: Device): Advice[] {
     const others = code === "CanarySettingsUndone"
       ? "It is a canary, so its tasks patch no other device"
       : "That blocks no other device's patches";
-    const mayBeGood = device.status?.undoneSettings?.verdict === "undecided";
+    const undone = device.status?.undoneSettings;
+    const isTriedAgain = undone?.verdict === "undecided" && !undone.held;
     const steps = [
-      ...mayBeGood ? ["if an outage or a power cut explains it, start a task, which tries the version again"] : [],
+      ...isTriedAgain ? ["if an outage or a power cut explains it, start a task, which tries the version again"] : [],
       NEW_BUILD,
       commandStep("for the trial's log, on the device", shell`journalctl -u fleet-settings-trial`),
     ];

@@ -73,6 +73,17 @@ Deno.test("undone settings are reported with version, cause and cure, and with w
   assertMatch(other?.next ?? "", /block no other device.*new build/);
 });
 
+Deno.test("held settings are no finding, except on a canary whose undone version is still offered", async () => {
+  const held = { version: "7", verdict: "rejected", cause: "the boot ended in emergency mode", held: true } as const;
+  const fleet = await fleetOf([1, { undoneSettings: held }], [1]);
+  const superseded = sampleDeviceStatus({ undoneSettings: { ...held, superseded: true } });
+  await fleet.device("first", ["edge"], superseded, { canary: "true" });
+  assertEquals(await codes(fleet), "");
+  await fleet.device("second", ["edge"], sampleDeviceStatus({ undoneSettings: held }), { canary: "true" });
+  assertEquals(await codes(fleet), "CanarySettingsUndone");
+  assertMatch((await reportOf(fleet)).findings[0]?.why[0] ?? "", /^second: .*despite apt-mark hold/);
+});
+
 Deno.test("a grant that cannot be applied and a broken support.json are reported", async () => {
   for (const status of [{ settingsProblem: "it failed" }, { supportProblem: "it failed" }]) {
     const { findings: [finding] } = await reportOf(await fleetOf([1, status]));

@@ -166,11 +166,11 @@ async function canaryAdvice({ metadata, status }: TaskRun, nowMs: number, fleet:
 }
 
 /**
- * The advice to fix a bad package at its source. Repairing only the canary is not enough: it then has nothing left to
+ * The advice to keep a bad package from the fleet. Repairing only the canary is not enough: it then has nothing left to
  * install, so it passes the next task, and the other devices install the bad package.
  */
 export const CORRECT_PACKAGE_STEP =
-  "if a package is at fault, correct or withdraw it at its source: repairing the canary protects no other device";
+  "if a package is at fault, forbid that version with an apt pin in your settings (docs/guides/settings.md): repairing the canary protects no other device";
 
 /**
  * What to do about a task that is blocked or has failed. A failed task never resumes, so most advice ends with starting
@@ -242,6 +242,15 @@ export function taskAdvice({ metadata, spec, status }: TaskRun, leftOut: readonl
           [
             commandStep("find the cause", shell`fleetctl describe device ${device}`),
             ...retrySteps("fix it, then start a new task"),
+          ],
+        );
+      }
+      // Only a held canary stops a task in which no device has failed.
+      if (status.failed === 0) {
+        return advise(
+          `A canary has undone the settings that your repository offers, so the remaining devices were not ${words.done}`,
+          [
+            "correct the settings and publish a new build, then start a new task",
           ],
         );
       }

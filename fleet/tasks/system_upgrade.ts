@@ -71,6 +71,7 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
       hasChangedPackages: [...transitions, status].some(({ phase }) => phase === "upgrading" || phase === "rebooting"),
       hasOnlySkippedSources: hasOnlySkippedSources(status),
       isBackWithoutSettings: hasUnprovenSettings(status) && firstHeartbeat !== undefined,
+      heldSettings: summary?.heldSettings?.offered ? summary.heldSettings.version : undefined,
       lacksSources: summary?.withoutSources === true,
       keptPackages: summary?.kept?.count ?? 0,
     };

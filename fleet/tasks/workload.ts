@@ -57,6 +57,11 @@ export interface TaskEffects {
    * been ready since.
    */
   readonly isBackWithoutSettings?: boolean;
+  /**
+   * The version of the settings that the device has undone, if other devices may still get it. Set only if the upgrade
+   * has not failed for that reason, because root holds the package.
+   */
+  readonly heldSettings?: string | undefined;
   /** Whether the device has no apt source at all. */
   readonly lacksSources?: boolean;
   /** How many packages apt kept back. Phased updates, which apt delays on purpose, are not counted. */

@@ -64,6 +64,12 @@ export interface AwaitedDeployment {
   readonly problem: string;
 }
 
+/** A canary that has undone a version of the settings, and that `apt-mark hold` exempts from them. */
+export interface HeldCanary {
+  readonly device: string;
+  readonly version: string;
+}
+
 interface Canary {
   readonly baseline: DeploymentBaseline[];
   state: "working" | "failed" | "finished";
@@ -85,6 +91,7 @@ export class CanaryChecks {
   readonly #unchecked = new Map<string, Canary>();
   #allCheckedAtMs = -Infinity;
   #backWithoutSettings = 0;
+  #heldCanary: HeldCanary | undefined;
 
   constructor(context: Context, { baseline = [], canaries }: TaskPlan) {
     this.#context = context;
@@ -107,6 +114,9 @@ export class CanaryChecks {
     if (result.kind === "ignored" || result.kind === "accepted" || result.isLate) return;
     const isBack = result.kind === "succeeded" || result.isPartial || effects.isBackWithoutSettings;
     if (effects.isBackWithoutSettings) this.#backWithoutSettings++;
+    if (isBack && effects.heldSettings !== undefined) {
+      this.#heldCanary ??= { device: deviceId, version: effects.heldSettings };
+    }
     canary.state = isBack ? "finished" : "failed";
     canary.resultAtMs = receivedAtMs;
     this.#unchecked.set(deviceId, canary);
@@ -134,6 +144,7 @@ export class CanaryChecks {
     this.#canaries.clear();
     this.#unchecked.clear();
     this.#awaited.clear();
+    this.#heldCanary = undefined;
   }
 
   /**
@@ -147,6 +158,11 @@ export class CanaryChecks {
   /** How many canaries have failed only for lack of the fleet's settings. Their deployments are checked all the same. */
   get backWithoutSettings(): number {
     return this.#backWithoutSettings;
+  }
+
+  /** A canary that stops the run although its upgrade has passed, because the other devices would get bad settings. */
+  get heldCanary(): HeldCanary | undefined {
+    return this.#heldCanary;
   }
 
   /** Of the deployments that have yet to recover on a canary, the one with the earliest deadline. */

@@ -11,6 +11,7 @@
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { isTerminalRun, type TaskRun, type TaskRunReason, type TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
+import { heldCanaryText } from "../../fleet/devices/settings.ts";
 import { joined, someNames } from "../../fleet/display/format.ts";
 import type { TaskPlan } from "../../fleet/ports/fleet_access.ts";
 import type { StoreWrite } from "../../fleet/ports/resource_store.ts";
@@ -234,8 +235,9 @@ export class RunReconciler {
       const nowMs = time.nowMs();
       if (progress.counts.others.released > 0) checks.end();
       checks.check(nowMs);
-      const { awaited, backWithoutSettings } = checks;
-      return decideRun({ nowMs, expiresAtMs, recoverByMs: awaited?.untilMs, backWithoutSettings, ...progress.counts });
+      const { awaited, backWithoutSettings, heldCanary } = checks;
+      const settings = { backWithoutSettings, hasHeldCanary: heldCanary !== undefined };
+      return decideRun({ nowMs, expiresAtMs, recoverByMs: awaited?.untilMs, ...settings, ...progress.counts });
     };
     let decision = decide();
     if (decision.kind === "fail" && isTimeout(decision.reason)) {
@@ -267,10 +269,10 @@ export class RunReconciler {
     const failure = { phase: "Failed", reason, unprovenCanary: checks.unprovenCanary(byMs) } as const;
     const { awaited } = checks;
     if (awaited === undefined || awaited.untilMs > byMs) {
-      return {
-        ...failure,
-        lastError: joined([this.#offlineText(reason, progress), failureText(reason, progress)], "; "),
-      };
+      const { heldCanary } = checks;
+      const held = heldCanary && `${heldCanary.device}: ${heldCanaryText(heldCanary.version)}`;
+      const lastError = joined([this.#offlineText(reason, progress), failureText(reason, progress), held], "; ");
+      return { ...failure, lastError };
     }
     const { deployment: name, device, problem } = awaited;
     const { noun } = workloadOf(run.spec).words;

@@ -66,6 +66,16 @@ export const SIMULATED: Extract<SystemEvent, { kind: "UpgradeSimulated" }> = {
   rebootDue: false,
 };
 
+/** What a simulation of new settings found. */
+export const SETTINGS_SIMULATED: SystemEvent = {
+  kind: "SettingsSimulated",
+  version: "7",
+  upgraded: { count: 1, names: ["harmony-fleet-settings"] },
+  installed: NONE,
+  removed: NONE,
+  downloadBytes: 1_024,
+};
+
 /** A failure. */
 export const APT_FAILURE: UpgradeFailure = {
   reason: "UpgradeFailed",
@@ -85,6 +95,8 @@ export const LEDGER_EVENTS: Readonly<Record<string, SystemEvent>> = {
   "PendingConfigured": { kind: "PendingConfigured" },
   "IndexRefreshed": { kind: "IndexRefreshed" },
   "IndexRefreshed (sources skipped)": { kind: "IndexRefreshed", skippedSources: [SKIPPED_SOURCE] },
+  "SettingsSimulated": SETTINGS_SIMULATED,
+  "SettingsRunEnded": { kind: "SettingsRunEnded" },
   "UpgradeSimulated": SIMULATED,
   "UpgradeSimulated (removals)": { ...SIMULATED, removed: { count: 1, names: ["lab-old"] } },
   "UpgradeSimulated (nothing)": { ...SIMULATED, upgraded: NONE },
@@ -94,6 +106,7 @@ export const LEDGER_EVENTS: Readonly<Record<string, SystemEvent>> = {
   "PackagesAudited": { kind: "PackagesAudited" },
   "OldKernelsRemoved": { kind: "OldKernelsRemoved" },
   "StepFailed": { kind: "StepFailed", failure: APT_FAILURE },
+  "StepFailed (a trial is due)": { kind: "StepFailed", failure: APT_FAILURE, startsTrial: true },
 };
 
 const BEGUN = beginRun(EMPTY_LEDGER, { ...accepted(), atMs: LEDGER_START_MS });
@@ -103,6 +116,7 @@ function at(move: RunMove, more: Partial<LedgerRun> = {}): Ledger {
   return moveRun(BEGUN, { ...BEGUN.run, ...more }, LEDGER_START_MS + 1_000, move);
 }
 
+const SETTINGS_RUN = { version: "7", hasEnded: false };
 const SUMMARY = { ...BEGUN.run?.summary, upgraded: SIMULATED.upgraded };
 
 /** One ledger forevery state. */
@@ -115,12 +129,19 @@ export const SAMPLE_LEDGERS: Readonly<Record<string, Ledger>> = {
   "simulating": at({ phase: "simulating" }),
   "simulating (after configuring)": at({ phase: "simulating" }, { touched: true }),
   "simulating (a reboot is owed)": { ...at({ phase: "simulating" }), rebootOwedBootId: FIRST_BOOT.bootId },
+  "simulating (after the settings)": at({ phase: "simulating" }, {
+    touched: true,
+    settingsRun: { ...SETTINGS_RUN, hasEnded: true },
+  }),
+  "downloading (the settings)": at({ phase: "downloading" }, { settingsRun: SETTINGS_RUN }),
   "downloading": at({ phase: "downloading" }),
+  "upgrading (the settings)": at({ phase: "upgrading" }, { touched: true, settingsRun: SETTINGS_RUN }),
   "upgrading": at({ phase: "upgrading" }, { touched: true, summary: SUMMARY }),
   "upgrading (may remove)": at({ phase: "upgrading" }, { touched: true, mayRemove: true, summary: SUMMARY }),
   "upgrading (auditing)": at({ phase: "upgrading", step: "auditing" }, { touched: true, summary: SUMMARY }),
   "rebooting": at({ phase: "rebooting" }, { touched: true, summary: SUMMARY }),
   "rebooting (nothing upgraded)": at({ phase: "rebooting" }),
+  "rebooting (the patches failed)": at({ phase: "rebooting", failure: APT_FAILURE }, { touched: true }),
   "succeeded": at({ phase: "succeeded", reason: "NothingToDo" }),
   "failed": at({ phase: "failed", failure: APT_FAILURE }, { touched: true }),
 };

@@ -31,6 +31,8 @@ export interface MachineScenario {
   /** Whether an earlier run left its boot fallback active. */
   readonly onFallback?: boolean;
   readonly nothingToDo?: boolean;
+  /** Whether new settings come before the patches. */
+  readonly hasSettings?: boolean;
   /** Whether the upgrade fails, with packages half done. */
   readonly breaks?: boolean;
   readonly rebootRefused?: boolean;
@@ -38,15 +40,19 @@ export interface MachineScenario {
   readonly ends: string;
 }
 
+type Change = "configure" | "settings" | "upgrade";
+
 /** What of a machine outlives the updater; `boot` and `changes` do not outlive a boot. */
 export interface Machine {
   boot: number;
   /** Changes of packages that were begun in this boot, by kind. */
-  changes: Map<"configure" | "upgrade", "running" | "ended">;
+  changes: Map<Change, "running" | "ended">;
   upgraded: boolean;
   unfinished: boolean;
   /** How often an upgrade was begun, ever. */
   upgradesBegun: number;
+  /** Whether the patches began before new settings were installed. */
+  patchedTooEarly: boolean;
   goingDown: boolean;
   /** Kernels that nothing needs: one is left from earlier, and each upgrade makes another one of the kernel that runs. */
   oldKernels: number;
@@ -61,7 +67,16 @@ export interface Machine {
 export function newMachine({ pending = false, onFallback = false }: MachineScenario): Machine {
   const unfinished = pending;
   const kernels = { oldKernels: 1, removedTooEarly: false, onFallback, exposed: false };
-  return { boot: 1, changes: new Map(), upgraded: false, unfinished, upgradesBegun: 0, goingDown: false, ...kernels };
+  return {
+    boot: 1,
+    changes: new Map(),
+    upgraded: false,
+    unfinished,
+    upgradesBegun: 0,
+    patchedTooEarly: false,
+    goingDown: false,
+    ...kernels,
+  };
 }
 
 /** A copy, for a branch of what may happen. */
@@ -90,20 +105,29 @@ function failing(reason: "UpgradeFailed" | "RebootRefused"): StepResult<never> {
 
 function packagesOf(machine: Machine, scenario: MachineScenario, gate: Gate): PackageManager {
   /** As the adapter does it: begun at most once in a boot, and found again. */
-  const change = async (kind: "configure" | "upgrade", finish: () => StepResult): Promise<StepResult> => {
+  const change = async (kind: Change, finish: () => StepResult): Promise<StepResult> => {
     await gate(kind, "before");
     if (!machine.changes.has(kind)) {
       machine.changes.set(kind, "running");
       machine.exposed ||= !machine.onFallback;
       if (kind === "upgrade") machine.upgradesBegun++;
+      machine.patchedTooEarly ||= kind === "upgrade" && scenario.hasSettings === true &&
+        machine.changes.get("settings") !== "ended";
     }
     await gate(kind, "after");
     if (machine.changes.get(kind) === "running") finish();
     machine.changes.set(kind, "ended");
-    const fails = kind === "upgrade" ? scenario.breaks : scenario.stuck;
+    const fails = { configure: scenario.stuck, settings: false, upgrade: scenario.breaks }[kind];
     return fails === true ? failing("UpgradeFailed") : FINE;
   };
   return {
+    settings: {
+      wantedVersion: () => Promise.resolve(scenario.hasSettings && !machine.changes.has("settings") ? "7" : undefined),
+      mayOffer: () => Promise.resolve(false),
+      takeSnapshot: () => Promise.resolve(FINE),
+      changes: () => Promise.resolve(undefined),
+      install: () => change("settings", () => FINE).then(() => ({ ok: true, value: undefined })),
+    },
     inspect: () =>
       Promise.resolve({ ok: true, value: { readOnly: [], unfinished: machine.unfinished ? ["initramfs-tools"] : [] } }),
     refresh: () => Promise.resolve({ ok: true, value: {} }),
@@ -226,6 +250,7 @@ export async function newDisk(scenario: MachineScenario): Promise<MemoryFileSyst
 /** The ways in which a system upgrade goes. */
 export const MACHINE_SCENARIOS: readonly MachineScenario[] = [
   { name: "upgrade with a reboot", ends: "succeeded Upgraded" },
+  { name: "new settings before the patches", hasSettings: true, ends: "succeeded Upgraded" },
   { name: "packages pending from an earlier run", pending: true, ends: "succeeded Upgraded" },
   { name: "packages that only their upgrade fixes", pending: true, stuck: true, ends: "succeeded Upgraded" },
   {

@@ -38,7 +38,8 @@ import {
   REBOOT_RETRY_MS,
   REBOOT_RETRY_WINDOW_MS,
 } from "../../updater/config.ts";
-import { APT_FETCH_TRIES_MAX, APT_SIMULATE_TIMEOUT_MS } from "../../updater/system_upgrade/apt/apt_package_manager.ts";
+import { APT_SIMULATE_TIMEOUT_MS } from "../../updater/system_upgrade/apt/apt_commands.ts";
+import { APT_FETCH_TRIES_MAX } from "../../updater/system_upgrade/apt/apt_package_manager.ts";
 import { APT_KILL_GRACE_MS } from "../../updater/system_upgrade/apt/change_unit.ts";
 import { LEDGER_RESERVE_SLOTS } from "../../updater/system_upgrade/ledger_store.ts";
 import {

@@ -110,7 +110,10 @@ function stateLines(state: UpdaterState, service: AgentService | undefined): str
   return [
     `updater    ${state.updaterVersion} (${state.capabilities.join(", ")})`,
     ...field("package", state.packageProblem),
-    ...field("settings", undone && `${undone.version} ${undone.verdict}, and undone: ${undone.cause}`),
+    ...field(
+      "settings",
+      undone && `${undone.version} ${undone.verdict}, ${undone.held ? "held " : ""}and undone: ${undone.cause}`,
+    ),
     ...field("settings", state.settingsProblem),
     ...field("hold", state.hold && `until ${state.hold.until} or \`fleet-updater unhold\`: ${state.hold.reason}`),
     ...agentUpgradeLines(state),

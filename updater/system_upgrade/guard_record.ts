@@ -10,6 +10,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import { bounded } from "../../contracts/core/formats.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { SETTINGS_TEXT_MAX_CHARS, type UndoneSettings } from "../../contracts/devices/settings.ts";
+import type { SystemUpgradeSummary } from "../../contracts/updater/system_upgrade.ts";
 import { printable } from "../../lib/printable.ts";
 
 /**
@@ -30,6 +31,8 @@ export interface GuardRecord {
   readonly cause: string;
   /** Why a grant or another part of the settings could not be applied. */
   readonly problem?: string;
+  /** True if the version is undone, and root holds the package with `apt-mark`. */
+  readonly isHeld?: boolean;
 }
 
 /**
@@ -49,13 +52,33 @@ export function parseGuardRecord(record: string, problem = ""): GuardRecord {
   });
 }
 
-/** Whether a task must reboot the device to give the settings a trial, even if it has no package to install. */
-export function needsBoot(record: GuardRecord | null): boolean {
-  return record?.verdict === "installed" || record?.verdict === "undecided";
+/** Whether the guard has undone the installed version, and has a verdict on it. */
+export function isUndone(record: GuardRecord | null): record is GuardRecord & Pick<UndoneSettings, "verdict"> {
+  return record?.verdict === "rejected" || record?.verdict === "undecided";
 }
 
-/** The settings that the guard has undone, once it has a verdict on them. */
-export function undoneSettingsOf(record: GuardRecord | null): UndoneSettings | undefined {
-  if (record?.verdict !== "rejected" && record?.verdict !== "undecided") return undefined;
-  return { version: record.version, verdict: record.verdict, cause: record.cause };
+/** Whether a task must put the settings in place again, for another trial. */
+export function needsRetry(record: GuardRecord | null): boolean {
+  return record?.verdict === "undecided" && !record.isHeld;
+}
+
+/** Whether a task must reboot the device to give the settings a trial, even if it has no package to install. */
+export function needsBoot(record: GuardRecord | null): boolean {
+  return record?.verdict === "installed" || needsRetry(record);
+}
+
+/**
+ * The settings that the guard has undone.
+ *
+ * @param summary That of the latest system upgrade
+ */
+export function undoneSettingsOf(
+  record: GuardRecord | null,
+  summary?: SystemUpgradeSummary,
+): UndoneSettings | undefined {
+  if (!isUndone(record)) return undefined;
+  const { cause, isHeld, verdict, version } = record;
+  if (!isHeld) return { version, verdict, cause };
+  const isSuperseded = summary?.heldSettings?.version === version && !summary.heldSettings.offered;
+  return defined({ version, verdict, cause, held: true, superseded: isSuperseded || undefined });
 }

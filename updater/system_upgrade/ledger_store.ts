@@ -16,10 +16,10 @@ import { withLedgerErrors } from "../../lib/updater/records.ts";
 import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
 
 /**
- * Number of ledger writes for which disk space is preallocated. An upgrade needs fewer writes than this once it has
+ * Number of ledger writes for which disk space is preallocated. An upgrade needs no more writes than this once it has
  * started to change packages.
  */
-export const LEDGER_RESERVE_SLOTS = 8;
+export const LEDGER_RESERVE_SLOTS = 11;
 
 function formatOf(paths: ManagedPaths): RecordFormat<Ledger> {
   return {

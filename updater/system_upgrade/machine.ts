@@ -15,17 +15,27 @@ import { DurableMachine, type MachineOptions } from "../machine/durable_machine.
 import type { LedgerStore } from "./ledger_store.ts";
 import type {
   BootFallback,
+  ChangedPackages,
   PackageManager,
+  SettingsChange,
   SettingsGuard,
   SimulatedUpgrade,
   StepResult,
   UpgradeHost,
   UpgradeScope,
 } from "./ports.ts";
-import { needsBoot } from "./guard_record.ts";
+import { needsBoot, needsRetry } from "./guard_record.ts";
+import { notInstalledText } from "./settings_result.ts";
 import { isBootShort, spaceProblem, type UpgradeLoad } from "./space_rule.ts";
-import { type BootFacts, recoverRun, type SystemEffect, type SystemEvent, upgradeTransition } from "./transitions.ts";
-import { affectsBoot, kernelsIn, protectedRemovals } from "./upgrade_plan.ts";
+import {
+  type BootFacts,
+  type PackageCounts,
+  recoverRun,
+  type SystemEffect,
+  type SystemEvent,
+  upgradeTransition,
+} from "./transitions.ts";
+import { affectsBoot, kernelsIn, protectedRemovals, type UpgradePlan } from "./upgrade_plan.ts";
 
 export interface StepContext {
   readonly packages: PackageManager;
@@ -88,21 +98,51 @@ export async function executeStep(
   signal: AbortSignal,
 ): Promise<SystemEvent> {
   const event = await runEffect(context, effect, signal);
-  // Try to release the boot fallback only if the upgrade has failed. A failed `ConfigurePending` does not end it.
+  // A failed `ConfigurePending` does not end the upgrade.
   if (event.kind !== "StepFailed" || effect.kind === "ConfigurePending") return event;
   // Leave the boot fallback alone during a shutdown. dpkg may still be running, and there is no time left to write to
   // the boot partition.
   if (event.failure.reason === "Interrupted") return event;
   try {
-    return { ...event, fallback: { active: await keepsFallback(context, signal) } };
+    const active = await keepsFallback(context, signal);
+    const startsTrial = !active && STEPS_BEFORE_TRIAL.has(effect.kind) && await canStartTrial(context, signal);
+    const changed = "attemptId" in effect ? await countChanges(context, effect, signal) : undefined;
+    return defined({ ...event, fallback: { active }, changed, startsTrial: startsTrial || undefined });
   } catch (error) {
     if (!isDiskError(error)) throw error;
     return event;
   }
 }
 
+/** The steps that bad settings can make fail, by breaking apt or dpkg. */
+const STEPS_BEFORE_TRIAL: ReadonlySet<SystemEffect["kind"]> = new Set([
+  "RefreshIndex",
+  "SimulateUpgrade",
+  "DownloadPackages",
+  "InstallSettings",
+  "UpgradePackages",
+]);
+
+/** Whether settings await their trial, and no package is unfinished. A half-configured system may not boot. */
+async function canStartTrial({ packages, settings }: StepContext, signal: AbortSignal): Promise<boolean> {
+  const verdict = (await settings?.read())?.verdict;
+  if (verdict !== "installed" && verdict !== "pending") return false;
+  const state = await packages.inspect(signal);
+  return state.ok && state.value.unfinished.length === 0;
+}
+
+/** Counts the packages that have really changed, in an upgrade that has put settings in place. */
+async function countChanges(
+  { packages }: StepContext,
+  { attemptId }: UpgradeScope,
+  signal: AbortSignal,
+): Promise<PackageCounts | undefined> {
+  const changed = attemptId === undefined ? undefined : await packages.settings?.changes(attemptId, signal);
+  return changed && countsOf(changed);
+}
+
 /**
- * Whether the boot fallback must stay active after a failed upgrade. If the kernels are fully installed, this releases
+ * Whether the boot fallback must stay active after a run of apt. If the kernels are fully installed, this releases
  * the fallback, so that one broken package cannot keep the device on its old kernel.
  */
 async function keepsFallback({ packages, fallback }: StepContext, signal: AbortSignal): Promise<boolean> {
@@ -126,12 +166,13 @@ async function runEffect(context: StepContext, effect: SystemEffect, signal: Abo
       return await simulate(context, effect, signal).catch(diskFailure);
     case "DownloadPackages":
       return await download(context, effect, signal).catch(diskFailure);
+    case "InstallSettings":
+      return await installSettings(context, effect, signal).catch(diskFailure);
     case "UpgradePackages":
       return eventOf(await packages.upgrade(effect, signal), { kind: "PackagesUpgraded" });
     case "AuditPackages":
       return await audit(context, effect, signal).catch(diskFailure);
     case "Reboot":
-      await context.settings?.retry(effect.attemptId, signal);
       // A real reboot ends this process. So if `host.reboot` resolves without an error, the reboot did not start.
       return eventOf(await host.reboot(signal), failureEvent("RebootRefused", "the reboot did not start"));
     case "RemoveOldKernels":
@@ -177,38 +218,109 @@ async function refresh({ packages }: StepContext, signal: AbortSignal): Promise<
   return { kind: "IndexRefreshed", ...result.value };
 }
 
-async function simulate(
+type SimulateEffect = Extract<SystemEffect, { kind: "SimulateUpgrade" }>;
+
+/** Plans the run of new settings. If there are none, or they are refused, plans the patches instead. */
+async function simulate(context: StepContext, effect: SimulateEffect, signal: AbortSignal): Promise<SystemEvent> {
+  const version = effect.skipsSettings ? undefined : await context.packages.settings?.wantedVersion(signal, effect);
+  if (version === undefined) return await simulatePatches(context, effect, signal);
+  const result = await planRun(context, { ...effect, settingsVersion: version }, signal);
+  if (!result.ok) {
+    if (result.failure.reason === "Interrupted") return { kind: "StepFailed", failure: result.failure };
+    return await simulatePatches(context, effect, signal, notInstalledText(version, result.failure.error));
+  }
+  const { plan, downloadBytes } = result.value;
+  return { kind: "SettingsSimulated", version, downloadBytes, ...countsOf(namesIn(plan)) };
+}
+
+/** @param refusal Why new settings cannot be installed */
+async function simulatePatches(
   context: StepContext,
-  effect: Extract<SystemEffect, { kind: "SimulateUpgrade" }>,
+  effect: SimulateEffect,
   signal: AbortSignal,
+  refusal?: string,
 ): Promise<SystemEvent> {
   const { packages, host, fallback, settings } = context;
-  let result = await packages.simulate(signal, effect);
-  if (result.ok && await mustRemoveSpareKernel(context, loadOf(result.value))) {
-    await packages.removeOldKernels(effect.attemptId, signal, { includesSpare: true });
-    // Simulate again, because the first plan may have included an upgrade of the kernel that was just removed.
-    result = await packages.simulate(signal, effect);
-  }
+  const retried = await retrySettings(context, effect.attemptId, signal);
+  if (!retried.ok) return { kind: "StepFailed", failure: retried.failure };
+  const result = await planRun(context, effect, signal);
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   const { plan, downloadBytes } = result.value;
-  const removals = protectedRemovals(plan);
-  if (removals.length > 0) {
-    return failureEvent("ProtectedRemoval", `the upgrade would remove ${shortList(removals)}: nothing was changed`);
-  }
-  const problem = spaceProblem(await host.spaces(), loadOf(result.value));
-  if (problem !== undefined) return failureEvent("DiskFull", problem);
   const changesNothing = [plan.upgraded, plan.installed, plan.removed].every(({ length }) => length === 0);
+  const record = await settings?.read() ?? null;
   return defined({
     kind: "UpgradeSimulated",
-    upgraded: group(plan.upgraded.map(({ name }) => name)),
-    installed: group(plan.installed.map(({ name }) => name)),
-    removed: group(plan.removed.map(({ name }) => name)),
+    ...countsOf(namesIn(plan)),
     kept: group(plan.kept, Math.max(plan.keptCount, plan.kept.length)),
     downloadBytes,
-    rebootDue: await host.isRebootDue() || needsBoot(await settings?.read() ?? null),
+    rebootDue: await host.isRebootDue() || needsBoot(record),
     bootRisks: await fallback.risksOf(plan),
-    missingSettings: changesNothing ? await packages.missingSettings?.(signal, effect) : undefined,
+    missingSettings: refusal ?? (changesNothing ? await packages.missingSettings?.(signal, effect) : undefined),
+    heldSettings: record?.isHeld
+      ? { version: record.version, offered: await packages.settings?.mayOffer(record.version, signal, effect) ?? true }
+      : undefined,
   });
+}
+
+/** Puts undecided settings in place again, so that their pins apply to the patches. */
+async function retrySettings(
+  { packages, settings }: StepContext,
+  attemptId: string,
+  signal: AbortSignal,
+): Promise<StepResult> {
+  if (settings === undefined || !needsRetry(await settings.read())) return { ok: true, value: undefined };
+  const snapshot = await packages.settings?.takeSnapshot(attemptId, signal);
+  if (snapshot?.ok === false) return snapshot;
+  await settings.retry(attemptId, signal);
+  return { ok: true, value: undefined };
+}
+
+/** Simulates one run of apt, and checks that it removes no protected package and has room. */
+async function planRun(
+  context: StepContext,
+  scope: SimulateEffect,
+  signal: AbortSignal,
+): Promise<StepResult<SimulatedUpgrade>> {
+  const { packages, host } = context;
+  let result = await packages.simulate(signal, scope);
+  if (result.ok && await mustRemoveSpareKernel(context, loadOf(result.value))) {
+    await packages.removeOldKernels(scope.attemptId, signal, { includesSpare: true });
+    // Simulate again, because the first plan may have included an upgrade of the kernel that was just removed.
+    result = await packages.simulate(signal, scope);
+  }
+  if (!result.ok) return result;
+  const removals = protectedRemovals(result.value.plan);
+  if (removals.length > 0) {
+    const error = scope.settingsVersion === undefined
+      ? `the upgrade would remove ${shortList(removals)}: no patch was installed`
+      : `they would remove ${shortList(removals)}, which a task never removes`;
+    return { ok: false, failure: upgradeFailure("ProtectedRemoval", error) };
+  }
+  const problem = spaceProblem(await host.spaces(), loadOf(result.value));
+  return problem === undefined ? result : { ok: false, failure: upgradeFailure("DiskFull", problem) };
+}
+
+/**
+ * Installs the settings, and then releases the boot fallback. While that is active, the patches could not make room by
+ * removing the spare kernel.
+ */
+async function installSettings(
+  context: StepContext,
+  change: SettingsChange,
+  signal: AbortSignal,
+): Promise<SystemEvent> {
+  const { settings } = context.packages;
+  if (settings === undefined) return failureEvent("Internal", "this system cannot install settings");
+  const snapshot = await settings.takeSnapshot(change.attemptId, signal);
+  if (!snapshot.ok) return { kind: "StepFailed", failure: snapshot.failure };
+  const result = await settings.install(change, signal);
+  if (!result.ok) return { kind: "StepFailed", failure: result.failure };
+  return {
+    kind: "SettingsRunEnded",
+    missingSettings: result.value && notInstalledText(change.settingsVersion, result.value),
+    changed: await countChanges(context, change, signal),
+    fallback: { active: await keepsFallback(context, signal) },
+  };
 }
 
 /**
@@ -225,11 +337,8 @@ async function download(
   return { kind: "PackagesDownloaded", fallback: await fallback.activate(signal) };
 }
 
-async function audit(
-  { packages, fallback }: StepContext,
-  scope: UpgradeScope,
-  signal: AbortSignal,
-): Promise<SystemEvent> {
+async function audit(context: StepContext, scope: UpgradeScope, signal: AbortSignal): Promise<SystemEvent> {
+  const { packages, fallback } = context;
   const result = await packages.inspect(signal, { waits: true });
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   await packages.tidy(signal);
@@ -238,7 +347,11 @@ async function audit(
     return failureEvent("AuditFailed", `packages are not in a final state: ${shortList(unfinished)}`);
   }
   await fallback.release(signal);
-  return defined({ kind: "PackagesAudited", missingSettings: await packages.missingSettings?.(signal, scope) });
+  return defined({
+    kind: "PackagesAudited",
+    missingSettings: await packages.missingSettings?.(signal, scope),
+    changed: await countChanges(context, scope, signal),
+  });
 }
 
 function isDiskError(error: unknown): error is FleetError {
@@ -260,6 +373,15 @@ function eventOf(result: StepResult, success: SystemEvent): SystemEvent {
 
 function failureEvent(reason: FailureReason, error: string): SystemEvent {
   return { kind: "StepFailed", failure: upgradeFailure(reason, error) };
+}
+
+function namesIn({ upgraded, installed, removed }: UpgradePlan): ChangedPackages {
+  const names = (packages: UpgradePlan["upgraded"]) => packages.map(({ name }) => name);
+  return { upgraded: names(upgraded), installed: names(installed), removed: names(removed) };
+}
+
+function countsOf({ upgraded, installed, removed }: ChangedPackages): PackageCounts {
+  return { upgraded: group(upgraded), installed: group(installed), removed: group(removed) };
 }
 
 /**

@@ -47,6 +47,13 @@ export interface UpgradeScope {
    * cannot see the skipped source's packages.
    */
   readonly isPartial?: boolean;
+  /** The upgrade attempt's id. If the attempt has taken a snapshot, the patches use the apt sources in that. */
+  readonly attemptId?: string;
+  /**
+   * Limits the step to this version of the settings, and what it depends on. Without a version, the step covers the
+   * patches: every package but the settings.
+   */
+  readonly settingsVersion?: string;
 }
 
 export interface KernelScope {
@@ -61,6 +68,30 @@ export interface PackageChange extends UpgradeScope {
   readonly mayRemove: boolean;
 }
 
+export interface SettingsChange extends PackageChange {
+  readonly settingsVersion: string;
+}
+
+/** The names of the packages that have changed. */
+export type ChangedPackages = Readonly<Record<"upgraded" | "installed" | "removed", readonly string[]>>;
+
+/** The operations that install the fleet's settings in a run of their own, so that their pins apply to the patches. */
+export interface SettingsPackage {
+  /** The version to install. Undefined if the device has it, if root holds the package, or if apt cannot tell. */
+  wantedVersion(signal: AbortSignal, scope: UpgradeScope): Promise<string | undefined>;
+  /** Whether this version is the latest that the fleet's repository offers. True if apt cannot tell. */
+  mayOffer(version: string, signal: AbortSignal, scope: UpgradeScope): Promise<boolean>;
+  /** Notes the apt sources and the installed packages, before the settings change. Only an attempt's first call counts. */
+  takeSnapshot(attemptId: string, signal: AbortSignal): Promise<StepResult>;
+  /** The packages that have changed since the attempt's snapshot. Undefined if there is none. */
+  changes(attemptId: string, signal: AbortSignal): Promise<ChangedPackages | undefined>;
+  /**
+   * Installs the settings, with the guarantees of {@link PackageManager.upgrade}. If dpkg refuses them, the step
+   * succeeds, and its value says why.
+   */
+  install(change: SettingsChange, signal: AbortSignal): Promise<StepResult<string | undefined>>;
+}
+
 /**
  * The package operations of a system upgrade. Every step has its own timeout and runs outside the updater's unit, so
  * neither the updater's sandbox nor its exit affects the step.
@@ -70,6 +101,8 @@ export interface PackageChange extends UpgradeScope {
  * rejects the call but never stops the change. All other steps can be repeated freely.
  */
 export interface PackageManager {
+  /** Absent on a system that cannot have a settings package. */
+  readonly settings?: SettingsPackage;
   /**
    * Reads the package state and changes nothing. With `waits`, it polls while packages are unfinished, up to the lock
    * timeout, because another package manager might still be installing them.
@@ -86,7 +119,7 @@ export interface PackageManager {
   download(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult>;
   /** Configures packages that an interrupted upgrade left unpacked. {@link upgrade} retries any that fail. */
   configure(attemptId: string, signal: AbortSignal): Promise<StepResult>;
-  /** Upgrades every package. */
+  /** Upgrades every package but the settings. */
   upgrade(change: PackageChange, signal: AbortSignal): Promise<StepResult>;
   /**
    * Says why the latest settings in the fleet's repository are not installed. Undefined if they are, if there are none,
@@ -136,8 +169,8 @@ export interface SettingsGuard {
   /** Reads the guard's record. Null if the device has no guard. Never rejects. */
   read(): Promise<GuardRecord | null>;
   /**
-   * Puts undecided settings in place again, for a trial at the next boot. Does nothing for any other verdict. If it
-   * fails, the verdict stays, or the guard completes the step at that boot.
+   * Puts undecided settings in place again, for a trial at the next boot. Does nothing for any other verdict, or
+   * for held settings. If it fails, the verdict stays, or the guard completes the step at that boot.
    */
   retry(attemptId: string, signal: AbortSignal): Promise<void>;
 }

@@ -25,6 +25,11 @@ export interface SettingsFailure {
   readonly error: string;
 }
 
+/** Says why a version of the settings is not installed, as the error of `SettingsNotInstalled`. */
+export function notInstalledText(version: string, cause: string): string {
+  return bounded(`settings ${version} were not installed: ${cause}`);
+}
+
 export type SettingsResult =
   /** The ledger's status stands. */
   | { readonly kind: "unchanged" }
@@ -35,6 +40,7 @@ export type SettingsResult =
 /**
  * Judges a system upgrade by the device's settings. Every upgrade fails while they are undone, and not only the one
  * that brought them. Otherwise a canary would pass the next task, which would send the settings to all other devices.
+ * A hold on the package exempts the device. The operator then stops the task at a canary, by `summary.heldSettings`.
  *
  * @param isOverdue Whether the guard has taken so long that the upgrade must end without its verdict
  */
@@ -51,6 +57,8 @@ export function judgeSettings(run: LedgerRun, record: GuardRecord | null, isOver
     return failed("SettingsNotInstalled", bounded(`${run.missingSettings}${skipped}`));
   }
   if (record === null || record.verdict === "accepted") return { kind: "unchanged" };
+  // The hold counts as the upgrade found it, so that setting or ending a hold changes no earlier result.
+  if (run.summary.heldSettings?.version === record.version) return { kind: "unchanged" };
   const reason = record.verdict === "rejected" ? "SettingsRejected" : "SettingsUndecided";
   return failed(reason, `settings ${record.version} were undone, because ${record.cause}`);
 }

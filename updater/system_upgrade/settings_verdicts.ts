@@ -98,8 +98,9 @@ export class SettingsVerdicts {
     return this.#owedSinceMs !== undefined && !this.#isOverdue;
   }
 
-  get report(): SettingsReport {
-    return defined({ undoneSettings: undoneSettingsOf(this.#record), settingsProblem: this.#record?.problem });
+  report({ run }: Ledger): SettingsReport {
+    const undoneSettings = undoneSettingsOf(this.#record, run?.summary);
+    return defined({ undoneSettings, settingsProblem: this.#record?.problem });
   }
 
   /** Corrects the status of any upgrade in the ledger, by what the last {@link refresh} has found. */
@@ -114,7 +115,7 @@ export class SettingsVerdicts {
     return judgeSettings(run, this.#record, this.#isOverdue);
   }
 
-  /** Settings that a failed upgrade has installed owe nothing yet, because only the next upgrade reboots the device. */
+  /** Settings that a failed upgrade has installed owe nothing until the device reboots. */
   #owesVerdict({ run }: Ledger): boolean {
     if (this.#record?.verdict === "pending") return true;
     return run !== null && judgeSettings(run, this.#record, false).kind === "waiting";

@@ -95,7 +95,7 @@ export class SystemUpgradeService implements SystemUpgrades {
   async readSettings(): Promise<SettingsReport> {
     const { verdicts } = this.#options;
     await verdicts?.refresh(this.#machine.record);
-    return verdicts?.report ?? {};
+    return verdicts?.report(this.#machine.record) ?? {};
   }
 
   request(attempt: SystemUpgradeAttempt, document: unknown): Promise<SystemUpgradeAnswer> {

@@ -8,6 +8,9 @@
  * Packages that an earlier run left unconfigured are configured before the package index is refreshed. A run therefore
  * repairs even a device that cannot reach its mirror.
  *
+ * New settings are simulated, downloaded and installed first, and the patches then go through the same three phases.
+ * The patches can be planned only then, because a pin in the settings may forbid one of them.
+ *
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
@@ -24,7 +27,7 @@ import {
   type UpgradeFailure,
   upgradeFailure,
 } from "../../contracts/updater/ledger.ts";
-import { TRANSITIONS_MAX } from "../../contracts/core/limits.ts";
+import { SHORT_TEXT_MAX_CHARS, TRANSITIONS_MAX } from "../../contracts/core/limits.ts";
 import {
   isTerminalSystemPhase,
   type PackageGroup,
@@ -34,7 +37,10 @@ import {
   type SystemUpgradeSummary,
 } from "../../contracts/updater/system_upgrade.ts";
 import { applyRow, type Rows, type Timed, type TransitionResult } from "../machine/durable_machine.ts";
-import type { FallbackState, PackageChange, SourceProblems, UpgradeScope } from "./ports.ts";
+import type { FallbackState, PackageChange, SettingsChange, SourceProblems, UpgradeScope } from "./ports.ts";
+
+/** The packages that an upgrade changes. */
+export type PackageCounts = Readonly<Record<"upgraded" | "installed" | "removed", PackageGroup>>;
 
 export type SystemEvent =
   | {
@@ -51,6 +57,15 @@ export type SystemEvent =
   | { readonly kind: "HostChecked"; readonly pending: boolean; readonly fallback?: FallbackState }
   | { readonly kind: "PendingConfigured" }
   | { readonly kind: "IndexRefreshed" } & SourceProblems
+  /** New settings can be installed. The fields say what that would do. */
+  | { readonly kind: "SettingsSimulated"; readonly version: string; readonly downloadBytes: number } & PackageCounts
+  /** The settings' run of apt has ended. `missingSettings` says why it has failed, and `changed` what it has done. */
+  | {
+    readonly kind: "SettingsRunEnded";
+    readonly missingSettings?: string | undefined;
+    readonly changed?: PackageCounts | undefined;
+    readonly fallback?: FallbackState;
+  }
   /** The simulation succeeded, and removes no protected package. The fields say what the upgrade would do. */
   | {
     readonly kind: "UpgradeSimulated";
@@ -62,15 +77,30 @@ export type SystemEvent =
     /** Whether the system asks for a reboot, whatever this upgrade does. */
     readonly rebootDue: boolean;
     readonly bootRisks?: readonly string[];
-    /** Why the fleet's latest settings are not installed. Known here only if the upgrade changes no package. */
+    /** Why the fleet's latest settings are not installed. Known only if they were refused, or no package changes. */
     readonly missingSettings?: string | undefined;
+    readonly heldSettings?: SystemUpgradeSummary["heldSettings"];
   }
   | { readonly kind: "PackagesDownloaded"; readonly fallback?: FallbackState }
   | { readonly kind: "PackagesUpgraded" }
-  /** No package is left half installed, and the boot fallback is released. */
-  | { readonly kind: "PackagesAudited"; readonly missingSettings?: string | undefined }
+  /**
+   * No package is left half installed, and the boot fallback is released. If the upgrade has put settings in place,
+   * `changed` counts the packages of both runs of apt.
+   */
+  | {
+    readonly kind: "PackagesAudited";
+    readonly missingSettings?: string | undefined;
+    readonly changed?: PackageCounts | undefined;
+  }
   | { readonly kind: "OldKernelsRemoved" }
-  | { readonly kind: "StepFailed"; readonly failure: UpgradeFailure; readonly fallback?: FallbackState };
+  | {
+    readonly kind: "StepFailed";
+    readonly failure: UpgradeFailure;
+    readonly fallback?: FallbackState;
+    readonly changed?: PackageCounts | undefined;
+    /** True if settings await their trial, and the device can safely reboot. */
+    readonly startsTrial?: boolean | undefined;
+  };
 
 export type SystemEffect =
   /** Check for writable file systems and unfinished packages, remove old kernels, then check free space. */
@@ -81,14 +111,17 @@ export type SystemEffect =
   /**
    * Plan the upgrade, and check that it is allowed and has room. If the boot partition is short of space, remove the
    * previous kernel, which is otherwise kept as a spare.
+   *
+   * Plan only the settings if there are new ones, unless they have had their run (`skipsSettings`). Put undecided
+   * settings in place again before planning the patches.
    */
-  | { readonly kind: "SimulateUpgrade"; readonly attemptId: string } & UpgradeScope
+  | { readonly kind: "SimulateUpgrade"; readonly attemptId: string; readonly skipsSettings?: boolean } & UpgradeScope
   /** Fetch the archives, then activate the boot fallback. */
   | { readonly kind: "DownloadPackages" } & UpgradeScope
+  | { readonly kind: "InstallSettings" } & SettingsChange
   | { readonly kind: "UpgradePackages" } & PackageChange
   | { readonly kind: "AuditPackages" } & UpgradeScope
-  /** Put undecided settings in place for another trial, then reboot. */
-  | { readonly kind: "Reboot"; readonly attemptId: string }
+  | { readonly kind: "Reboot" }
   /** The new kernel has booted, so those that apt marks as unused can be removed. */
   | { readonly kind: "RemoveOldKernels"; readonly attemptId: string };
 
@@ -101,8 +134,10 @@ export interface BootFacts {
 }
 
 /** The next state of a system upgrade, and the fields that change with it. */
-export interface RunMove
-  extends Partial<Pick<LedgerRun, "step" | "reason" | "touched" | "mayRemove" | "skippedSources" | "summary">> {
+export interface RunMove extends
+  Partial<
+    Pick<LedgerRun, "step" | "reason" | "touched" | "mayRemove" | "skippedSources" | "settingsRun" | "summary">
+  > {
   readonly phase: SystemUpgradePhase;
   readonly hasUnreachableSource?: boolean | undefined;
   readonly missingSettings?: string | undefined;
@@ -140,12 +175,20 @@ const REFRESHING: State = {
 };
 
 const SIMULATING: State = {
+  SettingsSimulated: ({ run }, { version, upgraded, installed, removed, downloadBytes }) => ({
+    phase: "downloading",
+    settingsRun: { version: bounded(version, SHORT_TEXT_MAX_CHARS), hasEnded: false },
+    mayRemove: removed.count > 0,
+    summary: { ...run.summary, upgraded, installed, removed, downloadedBytes: downloadBytes },
+  }),
   UpgradeSimulated: ({ run, rebootOwedBootId }, event) => {
-    const { upgraded, installed, removed, kept, downloadBytes, rebootDue, bootRisks = [] } = event;
-    const summary = { ...run.summary, upgraded, installed, removed, kept, downloadedBytes: downloadBytes };
-    const plan = { summary, mayRemove: removed.count > 0, missingSettings: event.missingSettings };
-    // Here, `run.touched` means that an earlier upgrade was found unfinished. Continue in that case too, because apt's
-    // counts omit packages that were left unconfigured.
+    const { upgraded, installed, removed, kept, heldSettings, rebootDue, bootRisks = [] } = event;
+    const downloadedBytes = (run.summary.downloadedBytes ?? 0) + event.downloadBytes;
+    const summary = defined({ ...run.summary, upgraded, installed, removed, kept, downloadedBytes, heldSettings });
+    const missingSettings = run.missingSettings ?? event.missingSettings;
+    const plan = { summary, mayRemove: removed.count > 0, missingSettings };
+    // Here, `run.touched` means that an earlier upgrade was found unfinished, or that the settings have had their run.
+    // Continue in those cases too, because apt's counts omit packages that were left unconfigured.
     if (changesPackages(summary) || run.touched) {
       // `withRisks` overwrites any earlier reason why there is no boot fallback. That reason is obsolete, because the
       // download step tries again to activate the fallback.
@@ -166,6 +209,16 @@ const DOWNLOADING: State = {
   StepFailed: fail,
 };
 
+const INSTALLING_SETTINGS: State = {
+  SettingsRunEnded: ({ run }, { missingSettings, changed, fallback }) => ({
+    phase: "simulating",
+    settingsRun: run.settingsRun && { ...run.settingsRun, hasEnded: true },
+    missingSettings,
+    summary: withFallback({ ...run.summary, ...changed }, fallback),
+  }),
+  StepFailed: fail,
+};
+
 const UPGRADING: State = {
   PackagesUpgraded: () => ({ phase: "upgrading", step: "auditing" }),
   StepFailed: fail,
@@ -174,22 +227,26 @@ const UPGRADING: State = {
 const AUDITING: State = {
   // Record `rebooting` before the reboot. Otherwise the updater would treat the upgrade as interrupted in the next
   // boot.
-  PackagesAudited: ({ run }, { missingSettings }) => ({
+  PackagesAudited: ({ run }, { missingSettings, changed }) => ({
     phase: "rebooting",
-    missingSettings,
-    summary: withFallback(run.summary, { active: false }),
+    // The audit knows whether the settings are missing, but an earlier refusal says best why.
+    missingSettings: missingSettings && (run.missingSettings ?? missingSettings),
+    summary: withFallback({ ...run.summary, ...changed }, { active: false }),
   }),
   StepFailed: fail,
 };
 
-const REBOOTING: State = { StepFailed: fail };
+const REBOOTING: State = {
+  StepFailed: ({ run }, { failure }) => ({ phase: "failed", failure: run.finding ?? failure }),
+};
 
 const AT_REST: State = {};
 
 function stateOf(
-  { attempt: { attemptId }, phase, step, mayRemove, skippedSources }: LedgerRun,
+  { attempt: { attemptId }, phase, step, mayRemove, skippedSources, settingsRun }: LedgerRun,
 ): { rows: State; effect?: SystemEffect } {
-  const scope = skippedSources === undefined ? {} : { isPartial: true };
+  const scope = skippedSources === undefined ? { attemptId } : { attemptId, isPartial: true };
+  const settings = settingsRun?.hasEnded === false ? { settingsVersion: settingsRun.version } : undefined;
   switch (step === "none" ? phase : step) {
     case "accepted":
     case "checking":
@@ -199,15 +256,20 @@ function stateOf(
     case "refreshing":
       return { rows: REFRESHING, effect: { kind: "RefreshIndex" } };
     case "simulating":
-      return { rows: SIMULATING, effect: { kind: "SimulateUpgrade", attemptId, ...scope } };
+      return {
+        rows: SIMULATING,
+        effect: { kind: "SimulateUpgrade", ...scope, skipsSettings: settingsRun !== undefined },
+      };
     case "downloading":
-      return { rows: DOWNLOADING, effect: { kind: "DownloadPackages", ...scope } };
+      return { rows: DOWNLOADING, effect: { kind: "DownloadPackages", ...scope, ...settings } };
     case "upgrading":
-      return { rows: UPGRADING, effect: { kind: "UpgradePackages", attemptId, mayRemove, ...scope } };
+      return settings === undefined
+        ? { rows: UPGRADING, effect: { kind: "UpgradePackages", mayRemove, ...scope } }
+        : { rows: INSTALLING_SETTINGS, effect: { kind: "InstallSettings", mayRemove, ...scope, ...settings } };
     case "auditing":
       return { rows: AUDITING, effect: { kind: "AuditPackages", ...scope } };
     case "rebooting":
-      return { rows: REBOOTING, effect: { kind: "Reboot", attemptId } };
+      return { rows: REBOOTING, effect: { kind: "Reboot" } };
     case "succeeded":
     case "failed":
       return { rows: AT_REST };
@@ -241,6 +303,7 @@ export function recoverRun(ledger: Ledger, { bootId, kernel }: BootFacts, atMs: 
     const error = `the device went down while it was ${run.phase}, before the upgrade was recorded as done`;
     return { record: end({ phase: "failed", failure: upgradeFailure("Interrupted", error) }) };
   }
+  if (run.finding !== undefined) return { record: end({ phase: "failed", failure: run.finding }) };
   return {
     record: end(finish(run, changesPackages(summary) ? "Upgraded" : "Rebooted")),
     effect: { kind: "RemoveOldKernels", attemptId: run.attempt.attemptId },
@@ -260,8 +323,14 @@ function finish({ skippedSources }: LedgerRun, reason: SystemUpgradeReason): Run
   return { phase: "failed", failure: skippedSourcesFailure(skippedSources) };
 }
 
-function fail({ run }: LedgerWithRun, { failure, fallback }: Extract<SystemEvent, { kind: "StepFailed" }>): RunMove {
-  return { phase: "failed", failure, summary: withFallback(run.summary, fallback) };
+/**
+ * Ends a system upgrade after a failed step. Settings that await their trial get their reboot first: they may have
+ * caused the failure, and only the trial can undo them.
+ */
+function fail({ run }: LedgerWithRun, event: Extract<SystemEvent, { kind: "StepFailed" }>): RunMove {
+  const { failure, fallback, changed, startsTrial } = event;
+  const summary = withFallback({ ...run.summary, ...changed }, fallback);
+  return { phase: startsTrial ? "rebooting" : "failed", failure, summary };
 }
 
 function withFallback(summary: SystemUpgradeSummary, fallback?: FallbackState): SystemUpgradeSummary {
@@ -303,7 +372,12 @@ export function beginRun(ledger: Ledger, event: Timed<Extract<SystemEvent, { kin
     transitions: [{ phase: "accepted", at }, { phase: "checking", at }],
     touched: false,
     mayRemove: false,
-    summary: { kernelBefore: event.kernel, bootIdBefore: event.bootId },
+    // What the last upgrade has learned about held settings stays true until this one has asked the repository.
+    summary: defined({
+      kernelBefore: event.kernel,
+      bootIdBefore: event.bootId,
+      heldSettings: ledger.run?.summary.heldSettings,
+    }),
   };
   return { ...ledger, clockMs, run, entries: dropExpired(ledger.entries, clockMs) };
 }

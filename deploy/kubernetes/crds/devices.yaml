@@ -329,6 +329,12 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 256
+                    held:
+                      description: True if apt-mark holds the package, which exempts the device from the settings.
+                      type: boolean
+                    superseded:
+                      description: True if the last task of a held device found that the repository no longer offers the version.
+                      type: boolean
                 settingsProblem:
                   description: Why a grant or another part of the settings is not in effect. One line, up to 256 characters.
                   type: string

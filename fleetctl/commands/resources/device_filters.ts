@@ -11,8 +11,8 @@ import { tooOldForInventory } from "../../../fleet/devices/inventory.ts";
 import {
   answerPackageQuery,
   PACKAGE_QUERY_FORM,
+  type PackageMatches,
   type PackageQuery,
-  type PackageVersions,
   parsePackageQuery,
   whyUnanswerable,
 } from "../../../fleet/devices/packages.ts";
@@ -109,7 +109,7 @@ export function deviceMatcher({ agentVersion, group, search }: DeviceFilters): (
 interface FilteredDevices {
   readonly devices: Device[];
   /** The installed versions of the system package that the `--package` filter has matched. */
-  readonly packageVersions?: PackageVersions;
+  readonly packageMatches?: PackageMatches;
 }
 
 /** Applies all filters. Warns if some devices could not be checked, for example because their agent is too old. */
@@ -150,7 +150,7 @@ async function filterByPackage(
   const { matches, summary, warning } = answerPackageQuery(query, devices, found);
   await note(terminal, summary);
   if (warning !== undefined) await note(terminal, `warning: ${warning}`);
-  return { devices: devices.filter(({ metadata }) => matches.has(metadata.name)), packageVersions: matches };
+  return { devices: devices.filter(({ metadata }) => matches.versions.has(metadata.name)), packageMatches: matches };
 }
 
 async function filterByImage(devices: readonly Device[], image: string, { fleet, terminal }: CommandContext) {

@@ -5,7 +5,7 @@
  */
 import { type Command, Option } from "commander";
 import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
-import { type PackageVersions, withPackageColumn } from "../../../fleet/devices/packages.ts";
+import { type PackageMatches, withPackageColumn } from "../../../fleet/devices/packages.ts";
 import { type Column, toned } from "../../../fleet/display/blocks.ts";
 import type { ResourceRow } from "../../../fleet/resources/kind.ts";
 import { KINDS, kindsText, qualifiedName } from "../../../fleet/kinds/registry.ts";
@@ -125,7 +125,7 @@ interface Listing {
   /** The readable resources that match the selector and the filters. */
   readonly readable: ResourceOf[ResourceKind][];
   /** The installed versions of the system package that the `--package` filter has matched, by device id. */
-  readonly packageVersions: PackageVersions | undefined;
+  readonly packageMatches: PackageMatches | undefined;
   /** The resources that match the selector but can be only partly decoded. */
   readonly unreadable: readonly UnreadableResource<ResourceKind>[];
   /** Every unreadable document, whether or not it matches the selector. */
@@ -159,7 +159,7 @@ async function readListing(query: GetQuery, context: CommandContext): Promise<Li
   const unreadable = skipped.flatMap(({ remains }) => remains && isSelected(remains, selector) ? [remains] : []);
   return {
     readable,
-    packageVersions: filtered?.packageVersions,
+    packageMatches: filtered?.packageMatches,
     unreadable,
     skipped,
     missing,
@@ -187,17 +187,17 @@ async function printContainerList(
 }
 
 async function printResources(listing: Listing, query: GetQuery, context: CommandContext) {
-  const { packageVersions, readable, unreadable } = listing;
+  const { packageMatches, readable, unreadable } = listing;
   if (!isTable(query)) return await printForScripts(listing, query, context);
   if (readable.length + unreadable.length > 0) {
-    return await printTable(query.kind, readable, unreadable, { ...query, packageVersions }, context);
+    return await printTable(query.kind, readable, unreadable, { ...query, packageMatches }, context);
   }
   const reason = whyEmpty(listing, query);
   if (reason !== undefined) await note(context.terminal, reason);
 }
 
 async function printForScripts(listing: Listing, query: GetQuery, { terminal }: CommandContext) {
-  const { packageVersions, readable, unreadable } = listing;
+  const { packageMatches, readable, unreadable } = listing;
   const { kind, names, output } = query;
   // Scripts rely on the shape of a list's items, so an unreadable resource is printed only if it was asked for by name.
   const resources = names.length === 0 ? readable : [...readable, ...unreadable.map(storedDocument)];
@@ -207,9 +207,13 @@ async function printForScripts(listing: Listing, query: GetQuery, { terminal }: 
     return await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
   }
   // Package versions go in a separate top-level field. An item with an extra field would no longer be a valid resource.
-  const versions = packageVersions && { packageVersions: Object.fromEntries(packageVersions) };
+  const versions = packageMatches && packageFields(packageMatches);
   const document = names.length === 1 ? resources[0] : { ...listEnvelope(kind), items: resources, ...versions };
   if (document !== undefined) await terminal.out(printJson(document));
+}
+
+function packageFields({ undone, versions }: PackageMatches) {
+  return { packageVersions: Object.fromEntries(versions), ...undone && { undoneVersions: Object.fromEntries(undone) } };
 }
 
 /** Explains why a table has no rows. Undefined if a warning or an error already explains it. */
@@ -235,14 +239,14 @@ async function printTable<K extends ResourceKind>(
   kind: K,
   resources: ResourceOf[K][],
   unreadable: readonly UnreadableResource<K>[],
-  options: TableOptions & Pick<Listing, "packageVersions">,
+  options: TableOptions & Pick<Listing, "packageMatches">,
   context: CommandContext,
 ) {
   const { fleet, terminal } = context;
   const { listWarnings } = KINDS[kind];
   const ordered = terminal.width === null ? resources : sortedBySiteAndHost(resources, asDevice);
   const rows = [...await tableRows(kind, ordered, context), ...unreadable];
-  const columns = withPackageColumn(tableColumns(kind, options, fleet.nowMs(), terminal), options.packageVersions);
+  const columns = withPackageColumn(tableColumns(kind, options, fleet.nowMs(), terminal), options.packageMatches);
   const stateIndex = Math.max(1, columns.findIndex(({ title }) => title === "STATE"));
   const orUnreadable = columns.map((column, index): Column<ResourceRow<ResourceOf[K]> | UnreadableResource<K>> => ({
     ...column,

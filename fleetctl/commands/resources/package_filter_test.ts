@@ -115,3 +115,21 @@ Deno.test("--package warns if all devices of an OS release lack a name that othe
   assertStringIncludes((await ask(fleet, "gcc-14<15 --group a")).err, warning);
   assertEquals((await ask(fleet, "curl<9")).err.match(/warning.*/), null);
 });
+
+Deno.test("--package marks the devices that have undone the settings that they list", async () => {
+  const fleet = await MemoryFleet.open();
+  const undoneSettings = { version: "7", verdict: "rejected", cause: "the agent did not become ready" } as const;
+  const devices = { a: ["7", {}], b: ["7", { undoneSettings }], c: ["8", { undoneSettings }] } as const;
+  for (const [id, [version, status]] of Object.entries(devices)) {
+    await fleet.device(id, [id], sampleDeviceStatus(status));
+    await reportPackages(fleet.bus, id, `harmony-fleet-settings=${version} openssl=7`);
+  }
+  assertMatch((await ask(fleet, "harmony-fleet-settings")).out, /\na +7 +\w.*\nb +7 \(undone\) .*\nc +8 +\w/);
+  const { packageVersions, undoneVersions } = JSON.parse((await ask(fleet, "harmony-fleet-settings -o json")).out);
+  assertEquals([packageVersions, undoneVersions], [{ a: ["7"], b: ["7"], c: ["8"] }, { b: "7" }]);
+  for (const query of ["harmony-fleet-settings<7", "harmony-fleet-settings -o name"]) {
+    assertStringIncludes((await ask(fleet, query)).err, "warning: the installed version was undone on 1 device (b)");
+  }
+  const other = await ask(fleet, "openssl");
+  assertEquals(`${other.err}${other.out}`.includes("undone"), false);
+});

@@ -1,8 +1,10 @@
 /** What the real apt plans for a subscribed device. apt works in a temporary folder, and only simulates. */
 import { assert, assertEquals, assertMatch } from "@std/assert";
+import { defined } from "../../../contracts/core/defined.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import type { AptPackageManager } from "../../../updater/system_upgrade/apt/apt_package_manager.ts";
+import type { UpgradeScope } from "../../../updater/system_upgrade/ports.ts";
 import type { UpgradePlan } from "../../../updater/system_upgrade/upgrade_plan.ts";
 import { packageManagerIn, runIn, testWithApt } from "./temporary_apt.ts";
 
@@ -148,7 +150,13 @@ async function writeSettings(folder: string, versions: SettingsVersions): Promis
   for (const [name, text] of Object.entries(files)) await Deno.writeTextFile(`${folder}/${name}`, text);
 }
 
-testWithApt("an upgrade takes the settings package from the fleet's repository, and from no other", async () => {
+/** The versions that a run of apt would install. Null if apt refuses the run. */
+async function plannedVersions(apt: AptPackageManager, scope: UpgradeScope) {
+  const result = await apt.simulate(NEVER, scope);
+  return result.ok ? [...result.value.plan.installed, ...result.value.plan.upgraded].map(({ to }) => to) : null;
+}
+
+testWithApt("the settings come from the fleet's repository and from no other, and never with the patches", async () => {
   const cases: [SettingsVersions, string[]][] = [
     [{ fleet: "2" }, ["2"]],
     [{ other: "9" }, []],
@@ -163,9 +171,15 @@ testWithApt("an upgrade takes the settings package from the fleet's repository, 
     [{ installed: "1", fleet: "2", other: "9", depends: "typo" }, []],
   ];
   for (const [versions, expected] of cases) {
-    for (const { installed, upgraded } of await simulateBoth((folder) => writeSettings(folder, versions))) {
-      assertEquals([...installed, ...upgraded].map(({ to }) => to), expected, JSON.stringify(versions));
-    }
+    await askApt((folder) => writeSettings(folder, versions), async (apt) => {
+      const settingsVersion = await apt.settings.wantedVersion(NEVER, {});
+      for (const isPartial of [false, true]) {
+        const own = settingsVersion === undefined
+          ? []
+          : await plannedVersions(apt, { isPartial, settingsVersion }) ?? [];
+        assertEquals([own, await plannedVersions(apt, { isPartial })], [expected, []], JSON.stringify(versions));
+      }
+    });
   }
 });
 
@@ -186,6 +200,37 @@ testWithApt("settings that the fleet offers but the device lacks are missing, un
     assertMatch(missing ?? "none", expected, JSON.stringify(versions));
   }
 });
+
+testWithApt(
+  "the first settings arrive despite a default release, and a query that fails counts them as missing",
+  async () => {
+    await askApt((folder) => writeSettings(folder, { fleet: "2", other: "1" }), async (apt, folder) => {
+      await Deno.writeTextFile(`${folder}/repository/Release`, "Suite: stable\n");
+      await Deno.writeTextFile(`${folder}/etc/apt/apt.conf`, 'APT::Default-Release "stable";');
+      assert((await apt.refresh(NEVER)).ok);
+      assertEquals(await apt.settings.wantedVersion(NEVER, {}), "2");
+      assertEquals(await plannedVersions(apt, { settingsVersion: "2" }), ["2"]);
+      await Deno.writeTextFile(`${folder}/etc/apt/sources.list.d/harmony-fleet.sources`, "Types: typo\n");
+      assertEquals(await apt.settings.wantedVersion(NEVER, {}), undefined);
+      assertMatch(await apt.missingSettings(NEVER) ?? "", /^apt could not look up the latest settings: .*typo/);
+    });
+  },
+);
+
+testWithApt(
+  "only the repository's latest version counts as offered, or any if apt has skipped the repository",
+  async () => {
+    for (const [fleet, expected] of [["7", true], ["8", false], ["6", false], [undefined, false]] as const) {
+      const versions = defined({ installed: "7", fleet, other: "7", selection: "hold" } as const);
+      await askApt((folder) => writeSettings(folder, versions), async (apt, folder) => {
+        assertEquals(await apt.settings.mayOffer("7", NEVER, {}), expected, fleet);
+        await Deno.remove(`${folder}/fleet`, { recursive: true });
+        await apt.refresh(NEVER);
+        assert(await apt.settings.mayOffer("7", NEVER, { isPartial: true }), fleet);
+      });
+    }
+  },
+);
 
 testWithApt("a device that has settings may lack the latest if it skips the fleet's repository", async () => {
   const outdated = "settings 1 may be outdated: apt skipped the fleet's repository";

@@ -11,10 +11,17 @@ import { APT_ENVIRONMENT, commandName, LISTS } from "../../../updater/system_upg
 import { AptPackageManager } from "../../../updater/system_upgrade/apt/apt_package_manager.ts";
 import type { CommandWords, UnitCommandRun } from "../../../updater/system_upgrade/ports.ts";
 
-/** Runs one of the updater's commands on the folder's system. */
+const DPKG_DATABASE = "/var/lib/dpkg";
+
+/** Runs one of the updater's commands on the folder's system. Programs in its `bin/` replace those of the host. */
 export async function runIn(folder: string, words: CommandWords): Promise<UnitCommandRun> {
-  const args = words.slice(1).map((word) => word === LISTS ? `${folder}${LISTS}` : word);
-  const env = { ...APT_ENVIRONMENT, APT_CONFIG: `${folder}/apt.conf` };
+  const args = words.slice(1).map((word) => [LISTS, DPKG_DATABASE].includes(word) ? `${folder}${word}` : word);
+  const env = {
+    ...APT_ENVIRONMENT,
+    PATH: `${folder}/bin:${APT_ENVIRONMENT["PATH"]}`,
+    APT_CONFIG: `${folder}/apt.conf`,
+    DPKG_ADMINDIR: `${folder}${DPKG_DATABASE}`,
+  };
   const output = await new Deno.Command(words[0], { args, env, clearEnv: true }).output();
   const stdout = new TextDecoder().decode(output.stdout);
   const stderr = new TextDecoder().decode(output.stderr);

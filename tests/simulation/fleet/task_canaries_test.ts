@@ -2,6 +2,7 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { REBOOT_V1 } from "../../../contracts/updater/reboot.ts";
 import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../../contracts/updater/system_upgrade.ts";
+import { taskAdvice } from "../../../fleet/tasks/kind.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { FIRST_HEARTBEAT, systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { BUILDS, specOf } from "./changes.ts";
@@ -210,6 +211,11 @@ const FAILED = "CanaryFailed, 1 released";
 const TIMED_OUT = "CanaryTimedOut, 1 released";
 const SKIPPED = { reason: "SourcesSkipped", firstHeartbeat: FIRST_HEARTBEAT };
 const UNDECIDED = { reason: "SettingsUndecided", firstHeartbeat: FIRST_HEARTBEAT };
+const held = (offered: boolean) => ({
+  reason: "NothingToDo",
+  firstHeartbeat: FIRST_HEARTBEAT,
+  summary: { heldSettings: { version: "7", offered } },
+});
 const REBOOTED: SystemUpgradePhase[] = ["upgrading", "rebooting", "failed"];
 const ENDINGS: Ending[] = [
   ["was offline", [], {}, TIMED_OUT, false],
@@ -222,6 +228,7 @@ const ENDINGS: Ending[] = [
   ["is back with undecided settings", REBOOTED, UNDECIDED, FAILED, false],
   ["is back without the settings", REBOOTED, { ...UNDECIDED, reason: "SettingsNotInstalled" }, FAILED, false],
   ["has undecided settings, and no proof of a READY agent", REBOOTED, { reason: UNDECIDED.reason }, FAILED, true],
+  ["holds undone settings that are still offered", ["succeeded"], held(true), FAILED, false],
   ["never came back", ["upgrading", "rebooting"], {}, TIMED_OUT, true],
   ["came back without a READY agent", ["upgrading", "rebooting", "succeeded"], {}, TIMED_OUT, true],
 ];
@@ -262,4 +269,21 @@ Deno.test("a canary with undecided settings spares its schedule only if its depl
     await world.run(240);
     assertEquals([await progress(world), await isStopped(world)], [FAILED, !recovers]);
   }
+});
+
+Deno.test("a held canary succeeds, but stops its task and says why while its undone version is offered", async () => {
+  await using world = await shop({ hasDeployment: false });
+  await applySchedule(world);
+  world.canary.hasNetwork = false;
+  await nextTick(world);
+  await reportForCanary(world, ["succeeded"], held(true));
+  await world.run(320);
+  const stopped = await latestTask(world);
+  assertEquals([stopped.status?.succeeded, stopped.status?.failed], [1, 0]);
+  assertMatch(stopped.status?.lastError ?? "", /^canary: this canary has undone settings 7, and despite apt-mark hold/);
+  assertMatch(taskAdvice(stopped)[0]?.problem ?? "", /has undone the settings that your repository offers/);
+  await nextTick(world);
+  await reportForCanary(world, ["succeeded"], held(false));
+  await world.run(320);
+  assertEquals(await progress(world), "AllSucceeded, 2 released");
 });

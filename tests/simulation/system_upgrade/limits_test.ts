@@ -33,6 +33,7 @@ import {
   runUid,
   SAMPLE_LEDGERS,
   sampleSystemAttempt,
+  SETTINGS_SIMULATED,
   SIMULATED,
 } from "../../../testing/samples/ledger_samples.ts";
 import { LEDGER_RESERVE_SLOTS } from "../../../updater/system_upgrade/ledger_store.ts";
@@ -89,7 +90,9 @@ function fullest(): Ledger {
       skippedSources: long,
       hasUnreachableSource: true,
       missingSettings: long,
+      settingsRun: { version: short, hasEnded: false },
       summary: {
+        heldSettings: { version: short, offered: false },
         withoutSources: true,
         upgraded: group,
         installed: group,
@@ -125,6 +128,9 @@ Deno.test("the ledger's reserve covers every write from the first package change
     { kind: "HostChecked", pending: true },
     { kind: "PendingConfigured" },
     { kind: "IndexRefreshed" },
+    SETTINGS_SIMULATED,
+    { kind: "PackagesDownloaded" },
+    { kind: "SettingsRunEnded" },
     SIMULATED,
     { kind: "PackagesDownloaded" },
     { kind: "PackagesUpgraded" },

@@ -29,6 +29,7 @@ class Device {
   missingSettings: string | undefined;
   sources: SourceProblems = {};
   failsToInstall = false;
+  unfinished: string[] = [];
   isRebooting = false;
   updater!: SystemUpgrades;
   #boots = 0;
@@ -59,7 +60,7 @@ class Device {
       boot: { bootId: `boot-${++this.#boots}`, kernel: "6.1" },
       context: {
         packages: {
-          inspect: () => ok({ readOnly: [], unfinished: [] }),
+          inspect: () => ok({ readOnly: [], unfinished: this.unfinished }),
           refresh: () => ok(this.sources),
           simulate: () => ok({ plan: plan(), archiveBytes: 1, downloadBytes: 1 }),
           download: () => ok(undefined),
@@ -67,6 +68,7 @@ class Device {
           upgrade: () => {
             if (this.offered === "settings") this.verdict = "installed";
             this.offered = undefined;
+            this.unfinished = this.failsToInstall ? ["patch"] : [];
             const failure = { reason: "UpgradeFailed", failureClass: "policy", error: "a script failed" } as const;
             return this.failsToInstall ? Promise.resolve({ ok: false, failure }) : ok(undefined);
           },
@@ -169,7 +171,7 @@ Deno.test("an undecided version fails its task for good, and the next task reboo
   assertEquals(await device.result(), "succeeded Rebooted");
 });
 
-Deno.test("a task that fails after installing settings keeps its reason, and the next one awaits their trial", async () => {
+Deno.test("a task that leaves a package unfinished keeps its reason, and the next one awaits their trial", async () => {
   const device = await Device.create();
   device.failsToInstall = true;
   await device.run(1, "settings");

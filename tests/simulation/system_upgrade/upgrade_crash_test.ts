@@ -46,6 +46,7 @@ async function assertLegal(
 ): Promise<string> {
   const { record } = await LedgerStore.open(disk, PATHS);
   assert(machine.upgradesBegun <= 1, `${what}: the upgrade was begun ${machine.upgradesBegun} times`);
+  assert(!machine.patchedTooEarly, `${what}: the patches came before the settings`);
   assert(!machine.removedTooEarly, `${what}: an old kernel went before the new one had booted`);
   assert(!machine.exposed, `${what}: the boot files had no fallback while packages changed`);
   if (record.run === null) {

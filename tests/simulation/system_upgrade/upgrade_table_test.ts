@@ -1,5 +1,11 @@
 import { assert, assertEquals } from "@std/assert";
-import { isUpgrading, type Ledger, ledgerDecoder, statusOfRun } from "../../../contracts/updater/ledger.ts";
+import {
+  isUpgrading,
+  type Ledger,
+  ledgerDecoder,
+  statusOfRun,
+  upgradeFailure,
+} from "../../../contracts/updater/ledger.ts";
 import { isTerminalSystemPhase, systemUpgradeStatus } from "../../../contracts/updater/system_upgrade.ts";
 import {
   recoverRun,
@@ -15,6 +21,7 @@ import {
   LEDGER_START_MS,
   NEXT_BOOT,
   SAMPLE_LEDGERS,
+  SETTINGS_SIMULATED,
   SIMULATED,
   SKIPPED_SOURCE,
 } from "../../../testing/samples/ledger_samples.ts";
@@ -24,6 +31,8 @@ const LATER_MS = LEDGER_START_MS + 10_000;
 
 function effectName(effect: SystemEffect): string {
   if ("isPartial" in effect) return `${effect.kind} (partial)`;
+  if (effect.kind === "DownloadPackages" && effect.settingsVersion !== undefined) return `${effect.kind} (settings)`;
+  if (effect.kind === "SimulateUpgrade" && effect.skipsSettings) return `${effect.kind} (patches)`;
   return effect.kind === "UpgradePackages" && effect.mayRemove ? `${effect.kind} (may remove)` : effect.kind;
 }
 
@@ -102,10 +111,14 @@ Deno.test("a finished attempt has an entry, and a running one has none", () => {
   }
 });
 
+function awaitsSuccess({ run }: Ledger): boolean {
+  return run?.phase === "rebooting" && run.finding === undefined;
+}
+
 Deno.test("a second boot after the upgrade, by a watchdog or for new firmware, leaves one success", () => {
   const third = { bootId: "boot-3", kernel: NEXT_BOOT.kernel };
   for (const [state, ledger] of Object.entries(SAMPLE_LEDGERS)) {
-    if (ledger.run?.phase !== "rebooting") continue;
+    if (!awaitsSuccess(ledger)) continue;
     const { record: done } = recoverRun(ledger, NEXT_BOOT, LATER_MS);
     // The updater saw both boots.
     const again = recoverRun(done, third, LATER_MS + 60_000);
@@ -122,7 +135,7 @@ Deno.test("success requires the record, and a new boot if one is needed", () => 
     if (isUpgrading(ledger)) assert(isUpgrading(same), `${state}: ended by a restart of the updater`);
     const { run } = recoverRun(ledger, NEXT_BOOT, LATER_MS).record;
     if (!isUpgrading(ledger)) continue;
-    assertEquals(run?.phase, ledger.run?.phase === "rebooting" ? "succeeded" : "failed", state);
+    assertEquals(run?.phase, awaitsSuccess(ledger) ? "succeeded" : "failed", state);
     assertEquals(run?.summary.bootIdAfter, NEXT_BOOT.bootId, state);
   }
 });
@@ -200,4 +213,30 @@ Deno.test("a run's result tells that a skipped source was unreachable, or that t
   assertEquals(endOf(fromRefresh(unreachable, idle).ledger), SKIPPED_END.with(1, "SourcesUnreachable"));
   const { run } = fromRefresh({ kind: "IndexRefreshed", withoutSources: true }, idle).ledger;
   assertEquals([run?.reason, run?.summary.withoutSources], ["NothingToDo", true]);
+});
+
+const SETTINGS_RUN: SystemEvent[] = [{ kind: "IndexRefreshed" }, SETTINGS_SIMULATED, { kind: "PackagesDownloaded" }];
+
+Deno.test("patches that fail after the settings' run keep their reason, whether or not the reboot for the trial works", () => {
+  const failed = { kind: "StepFailed", failure: APT_FAILURE, startsTrial: true } as const;
+  const refused = { kind: "StepFailed", failure: upgradeFailure("RebootRefused", "inhibited") } as const;
+  const events: SystemEvent[] = [...SETTINGS_RUN, { kind: "SettingsRunEnded" }, SIMULATED, failed];
+  const { ledger, effects } = fromRefresh(...events);
+  assertEquals([effects.at(-1), ledger.run?.summary.downloadedBytes], ["Reboot", 1_024 + SIMULATED.downloadBytes]);
+  const end = ["failed", "UpgradeFailed", APT_FAILURE.error];
+  assertEquals(endOf(recoverRun(ledger, NEXT_BOOT, LATER_MS).record), end);
+  assertEquals(endOf(fromRefresh(...events, refused).ledger), end);
+});
+
+Deno.test("the audit decides whether settings are missing, and their own run says why", () => {
+  const missingAfter = (missingSettings?: string) =>
+    fromRefresh(
+      ...SETTINGS_RUN,
+      { kind: "SettingsRunEnded", missingSettings: "dpkg's reason" },
+      SIMULATED,
+      { kind: "PackagesDownloaded" },
+      { kind: "PackagesUpgraded" },
+      { kind: "PackagesAudited", missingSettings },
+    ).ledger.run?.missingSettings;
+  assertEquals([missingAfter("kept back"), missingAfter()], ["dpkg's reason", undefined]);
 });

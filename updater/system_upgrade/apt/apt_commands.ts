@@ -146,31 +146,37 @@ function native(request: string): string {
 }
 
 /** Prints the installed and the installable version of each package that apt knows. Needs no lock. */
-export function policyCommand(names: readonly string[]): CommandWords {
-  return ["apt-cache", "policy", ...names.map(native)];
+export function policyCommand(names: readonly string[], options: readonly string[]): CommandWords {
+  return ["apt-cache", "policy", ...names.map(native), ...options];
 }
 
 /** The apt source file that `install.sh --apt-repository` writes, relative to `/etc/apt`. */
 export const FLEET_SOURCE = "sources.list.d/harmony-fleet.sources";
 
-/** Makes the fleet's repository apt's only source, and leaves apt's cache files alone. */
-const ONLY_FLEET_SOURCE = [
-  `Dir::Etc::SourceList=${FLEET_SOURCE}`,
-  "Dir::Etc::SourceParts=/dev/null",
-  "Dir::Cache::pkgcache=",
-  "Dir::Cache::srcpkgcache=",
-].flatMap((setting) => ["-o", setting]);
-
-const WITHOUT_PINS = ["-o", "Dir::Etc::Preferences=/dev/null", "-o", "Dir::Etc::PreferencesParts=/dev/null"];
-
-/** Like {@link policyCommand}, as if the fleet's repository were the only source. */
-export function fleetPolicyCommand(name: string, { ignoresPins = false } = {}): CommandWords {
-  return [...policyCommand([name]), ...ONLY_FLEET_SOURCE, ...ignoresPins ? WITHOUT_PINS : []];
+/** Returns the options that make one file apt's only source, and leave apt's cache files alone. */
+export function onlySource(path: string): string[] {
+  return [
+    `Dir::Etc::SourceList=${path}`,
+    "Dir::Etc::SourceParts=/dev/null",
+    "Dir::Cache::pkgcache=",
+    "Dir::Cache::srcpkgcache=",
+    // apt refuses a default release that none of its sources has.
+    "APT::Default-Release=",
+  ].flatMap((setting) => ["-o", setting]);
 }
 
-/** Prints the path of each package list that the device has of the fleet's repository. Needs no lock. */
-export function fleetIndexCommand(): CommandWords {
-  return ["apt-get", "indextargets", "--format=$(FILENAME)", "Identifier: Packages", ...ONLY_FLEET_SOURCE];
+export const WITHOUT_PINS = ["-o", "Dir::Etc::Preferences=/dev/null", "-o", "Dir::Etc::PreferencesParts=/dev/null"];
+
+/** Hides the installed packages from apt, so that it lists only the versions that its sources offer. */
+export const WITHOUT_INSTALLED = ["-o", "Dir::State::status=/dev/null", "-o", "Dir::Cache::pkgcache="];
+
+/**
+ * Prints the path of each package list that the device has of the fleet's repository. Needs no lock.
+ *
+ * @param options The result of {@link onlySource} for that repository
+ */
+export function fleetIndexCommand(options: readonly string[]): CommandWords {
+  return ["apt-get", "indextargets", "--format=$(FILENAME)", "Identifier: Packages", ...options];
 }
 
 /** Prints the package's name if root has put the package on hold. Needs no lock. */
@@ -184,16 +190,23 @@ export interface PackageSelection {
   readonly isPartial: boolean;
   /** Additional packages to install, as `NAME` or `NAME=VERSION`. apt fails if it cannot install one of them. */
   readonly additions: readonly string[];
+  /** Whether to leave every package as it is, unless the additions need a change. */
+  readonly onlyAdditions?: boolean;
+  /** Options that choose other sources than those of the device. */
+  readonly options?: readonly string[];
 }
 
 const EVERYTHING: PackageSelection = { isPartial: false, additions: [] };
 
-function upgradeWords({ isPartial, additions }: PackageSelection): CommandWords {
-  const packages = additions.map(native);
+function upgradeWords({ isPartial, additions, onlyAdditions, options = [] }: PackageSelection): CommandWords {
   // `--no-remove` is needed because even `apt-get upgrade` would remove a package to fix broken dependencies.
-  if (isPartial) return ["apt-get", "upgrade", "--with-new-pkgs", "--no-remove", ...packages, ...COMMON];
-  return ["apt-get", "full-upgrade", ...packages, ...COMMON];
+  const rest = [...isPartial ? ["--no-remove"] : [], ...additions.map(native), ...COMMON, ...options];
+  if (onlyAdditions) return ["apt-get", "install", ...rest];
+  return isPartial ? ["apt-get", "upgrade", "--with-new-pkgs", ...rest] : ["apt-get", "full-upgrade", ...rest];
 }
+
+/** Timeout for a simulation, in ms: the slowest devices need a minute. */
+export const APT_SIMULATE_TIMEOUT_MS = 10 * 60_000;
 
 /** Says what an upgrade would do; needs no lock. */
 export function simulateCommand(selection = EVERYTHING): CommandWords {
@@ -206,8 +219,8 @@ export function simulateUnphasedCommand(selection: PackageSelection): CommandWor
 }
 
 /** Lists packages with unmet dependencies, and fails if there are any. Needs no lock. */
-export function dependencyCheckCommand(): CommandWords {
-  return ["apt-get", "check", ...COMMON, "-o", "APT::Get::Fix-Broken=false"];
+export function dependencyCheckCommand({ options = [] } = EVERYTHING): CommandWords {
+  return ["apt-get", "check", ...COMMON, ...options, "-o", "APT::Get::Fix-Broken=false"];
 }
 
 /** Lists all archives of an upgrade. apt omits cached ones, so it is given an empty cache. Needs no lock. */
@@ -246,7 +259,9 @@ const GUARD = [
 export function upgradeCommand(lockTimeoutS: number, mayRemove: boolean, selection = EVERYTHING): CommandWords {
   const removal = mayRemove ? [] : ["--no-remove"];
   const words = upgradeWords(selection);
-  return afterLock(commandName(words), ARCHIVES_LOCK, lockTimeoutS, [
+  // The probe deletes the archives that its sources do not offer, so it needs the same sources as the upgrade.
+  const probe = [ARCHIVES_LOCK, ...selection.options ?? []].join(" ");
+  return afterLock(commandName(words), probe, lockTimeoutS, [
     ...words,
     ...lockWait(lockTimeoutS),
     ...FORCE_OPTIONS,

@@ -25,11 +25,14 @@ import {
 import { isSystemStopping, type SystemTool } from "../../services/systemd/system_tool.ts";
 import { APT_LOOK_TIMEOUT_MS } from "../linux_host.ts";
 import type {
+  ChangedPackages,
   CommandWords,
   KernelScope,
   PackageChange,
   PackageManager,
   PackageState,
+  SettingsChange,
+  SettingsPackage,
   SimulatedUpgrade,
   SourceProblems,
   StepResult,
@@ -39,57 +42,54 @@ import type {
 } from "../ports.ts";
 import { oldKernels, parseKernels, removableKernels, type UpgradePlan } from "../upgrade_plan.ts";
 import {
+  APT_SIMULATE_TIMEOUT_MS,
   ARCHIVES,
   auditCommand,
   cleanCommand,
   configureCommand,
   dependencyCheckCommand,
   downloadCommand,
-  FLEET_SOURCE,
-  fleetIndexCommand,
-  fleetPolicyCommand,
   indexFilesCommand,
   kernelsCommand,
   listArchivesCommand,
   LISTS,
   type PackageSelection,
-  policyCommand,
   refreshCommand,
   removeCommand,
   removeIndexFilesCommand,
   settleCommand,
-  showHoldCommand,
   simulateCommand,
   simulateUnphasedCommand,
   unusedCommand,
   upgradeCommand,
   writableCommand,
 } from "./apt_commands.ts";
-import { runChange } from "./change_unit.ts";
+import { type ChangeEnd, runChange, type UnitChange } from "./change_unit.ts";
 import { FetchProgress } from "./fetch_progress.ts";
+import { FleetPackages } from "./fleet_packages.ts";
 import {
   type AptStep,
   type CommandFailure,
   failureOf,
+  isRefusal,
   isWorthRepeating,
   mayBeOutage,
   mayBeUnusableSource,
   onlyHooksFailed,
 } from "./judge_failure.ts";
 import {
-  type PackagePolicy,
   parseArchives,
   parseAudit,
-  parsePolicies,
+  parseDpkgRefusal,
   parseRefusal,
   parseSimulation,
   parseUnmet,
   type PlannedArchive,
+  wholeOutput,
 } from "./parse_output.ts";
+import { changesCommand, parseChanges, snapshotCommand, SNAPSHOTS } from "./snapshot.ts";
 import { hiddenFetchErrors, sourcesToSkip, unusableSources } from "./unusable_sources.ts";
 
-/** Timeout for a simulation, in ms: the slowest devices need a minute. */
-export const APT_SIMULATE_TIMEOUT_MS = 10 * 60_000;
 /** Timeout for removing old kernels, in ms: each one regenerates the boot menu, possibly on an SD card. */
 const KERNELS_TIMEOUT_MS = 20 * 60_000;
 /**
@@ -105,15 +105,16 @@ interface AptPackageManagerOptions {
   readonly tool: SystemTool;
   readonly command: UnitCommand;
   readonly bounds?: UpdaterBounds;
+  /** The folder of the snapshots. Default that of a device */
+  readonly snapshots?: string;
 }
+
+/** A command that changes packages. `limitMs` is its timeout, without the time that it waits for locks. */
+type UnitRun = Omit<UnitChange, "timeoutMs"> & { readonly attemptId: string; readonly limitMs?: number | undefined };
 
 const STATE_MODE = 0o700;
 /** apt's exit code for an error that it has reported. */
 const APT_FAILED = 100;
-/** The package in which a team publishes its own settings (docs/guides/settings.md). */
-const SETTINGS_PACKAGE = "harmony-fleet-settings";
-/** The Deno runtime, on a device whose programs are script builds rather than compiled. */
-const RUNTIME = "/usr/lib/harmony-fleet/deno";
 
 function done<T>(value: T): StepResult<T> {
   return { ok: true, value };
@@ -123,18 +124,24 @@ function failedResult(failure: UpgradeFailure): StepResult<never> {
   return { ok: false, failure };
 }
 
-/** Joins a command's stdout and stderr. Unlike in `UnitCommandRun.lines`, long lines are not truncated. */
-function wholeOutput({ stdout, stderr = "" }: UnitCommandRun): string {
-  return `${stdout}\n${stderr}`;
-}
-
 export class AptPackageManager implements PackageManager {
   readonly #options: AptPackageManagerOptions;
   readonly #lockTimeoutMs: number;
+  readonly #snapshots: string;
+  readonly #fleet: FleetPackages;
+  readonly settings: SettingsPackage = {
+    wantedVersion: (signal, scope) => this.#fleet.wantedSettings(signal, scope),
+    mayOffer: (version, signal, scope) => this.#fleet.mayOfferSettings(version, signal, scope),
+    takeSnapshot: (attemptId, signal) => this.#takeSnapshot(attemptId, signal),
+    changes: (attemptId, signal) => this.#changes(attemptId, signal),
+    install: (change, signal) => this.#installSettings(change, signal),
+  };
 
   constructor(options: AptPackageManagerOptions) {
     this.#options = options;
     this.#lockTimeoutMs = loweredBound(APT_LOCK_TIMEOUT_MS, options.bounds?.aptLockTimeoutMs);
+    this.#snapshots = options.snapshots ?? SNAPSHOTS;
+    this.#fleet = new FleetPackages({ ...options, snapshots: this.#snapshots });
   }
 
   async inspect(signal: AbortSignal, { waits = false } = {}): Promise<StepResult<PackageState>> {
@@ -196,94 +203,48 @@ export class AptPackageManager implements PackageManager {
     return { skippedSources, hasUnreachableSource };
   }
 
-  /**
-   * Selects the fleet's own packages that the upgrade must also install. The installer cannot run apt in a disk image,
-   * so it leaves them to the first system upgrade.
-   */
-  async #select(signal: AbortSignal, { isPartial = false }: UpgradeScope = {}): Promise<PackageSelection> {
-    if (!await this.#isSubscribed()) return { isPartial, additions: [] };
-    const programs = ["harmony-fleet-updater"];
-    if (await this.#options.fs.stat(RUNTIME) !== null) programs.push("harmony-fleet-runtime");
-    const policies = await this.#policies(policyCommand([...programs, SETTINGS_PACKAGE]), signal);
-    const additions = programs.filter((name) => policies.has(name) && policies.get(name)?.installed === undefined);
-    const settings = await this.#selectSettings(policies.get(SETTINGS_PACKAGE), { isPartial, additions }, signal);
-    return { isPartial, additions: [...additions, ...settings] };
+  missingSettings(signal: AbortSignal, scope?: UpgradeScope): Promise<string | undefined> {
+    return this.#fleet.missingSettings(signal, scope);
   }
 
-  async #isSubscribed(): Promise<boolean> {
-    return await this.#options.fs.stat(`/etc/apt/${FLEET_SOURCE}`) !== null;
+  async #takeSnapshot(attemptId: string, signal: AbortSignal): Promise<StepResult> {
+    const run = await this.#options.command(snapshotCommand(this.#snapshots, attemptId), APT_LOOK_TIMEOUT_MS, signal);
+    return run.succeeded ? done(undefined) : this.#failStep("begin", run, signal);
   }
 
-  /**
-   * Selects the version of the settings package that the fleet's repository offers. Every fleet uses the same name, so
-   * another source may have the settings of another fleet, under a higher version.
-   *
-   * @param overall What apt would choose from all sources
-   * @param others The rest of the upgrade
-   */
-  async #selectSettings(
-    overall: PackagePolicy | undefined,
-    others: PackageSelection,
-    signal: AbortSignal,
-  ): Promise<string[]> {
-    if (overall === undefined) return [];
-    const own = (await this.#policies(fleetPolicyCommand(SETTINGS_PACKAGE), signal)).get(SETTINGS_PACKAGE);
-    if (own === undefined) return [];
-    if (own.installed !== undefined && own.candidate === overall.candidate) return [];
-    // apt fails the whole upgrade if it is asked for a package that is held, or that it cannot install.
-    if (await this.#areSettingsHeld(signal)) return [];
-    if ((await this.#simulateSettings(own.candidate, others, signal)).succeeded) {
-      return [`${SETTINGS_PACKAGE}=${own.candidate}`];
-    }
-    return own.installed === undefined ? [] : [`${SETTINGS_PACKAGE}=${own.installed}`];
+  async #changes(attemptId: string, signal: AbortSignal): Promise<ChangedPackages | undefined> {
+    const { command, fs } = this.#options;
+    const snapshot = `${this.#snapshots}/${attemptId}`;
+    if (await fs.stat(snapshot) === null) return undefined;
+    const run = await command(changesCommand(snapshot), APT_LOOK_TIMEOUT_MS, signal);
+    return run.succeeded ? parseChanges(run.stdout) : undefined;
   }
 
-  async missingSettings(signal: AbortSignal, { isPartial = false }: UpgradeScope = {}): Promise<string | undefined> {
-    if (!await this.#isSubscribed()) return undefined;
-    const policies = await this.#policies(fleetPolicyCommand(SETTINGS_PACKAGE, { ignoresPins: true }), signal);
-    const own = policies.get(SETTINGS_PACKAGE);
-    if (own === undefined) return undefined;
-    const looksCurrent = own.candidate === own.installed;
-    const mayBeOutdated = looksCurrent && isPartial && await this.#lacksFleetIndex(signal);
-    if (looksCurrent && !mayBeOutdated) return undefined;
-    if (await this.#areSettingsHeld(signal)) return undefined;
-    if (mayBeOutdated) return `settings ${own.installed} may be outdated: apt skipped the fleet's repository`;
-    const run = await this.#simulateSettings(own.candidate, { isPartial: false, additions: [] }, signal);
-    const cause = parseRefusal(wholeOutput(run)) || "apt kept them back, as it does for a pin or a skipped source";
-    return bounded(`settings ${own.candidate} were not installed: ${cause}`);
-  }
-
-  async #lacksFleetIndex(signal: AbortSignal): Promise<boolean> {
-    const run = await this.#options.command(fleetIndexCommand(), APT_LOOK_TIMEOUT_MS, signal);
-    return run.succeeded && run.stdout.trim() === "";
-  }
-
-  async #areSettingsHeld(signal: AbortSignal): Promise<boolean> {
-    const run = await this.#options.command(showHoldCommand(SETTINGS_PACKAGE), APT_SIMULATE_TIMEOUT_MS, signal);
-    return run.stdout.split("\n").includes(SETTINGS_PACKAGE);
-  }
-
-  #simulateSettings(version: string, others: PackageSelection, signal: AbortSignal): Promise<UnitCommandRun> {
-    const additions = [...others.additions, `${SETTINGS_PACKAGE}=${version}`];
-    return this.#options.command(simulateCommand({ ...others, additions }), APT_SIMULATE_TIMEOUT_MS, signal);
-  }
-
-  async #policies(words: CommandWords, signal: AbortSignal): Promise<Map<string, PackagePolicy>> {
-    const { command, log } = this.#options;
-    const run = await command(words, APT_SIMULATE_TIMEOUT_MS, signal);
-    if (run.succeeded) return parsePolicies(run.stdout);
-    log.warn("the fleet's packages are left to the next upgrade", { command: run.command, lines: run.lines.slice(-1) });
-    return new Map();
+  async #installSettings(change: SettingsChange, signal: AbortSignal): Promise<StepResult<string | undefined>> {
+    const { attemptId, mayRemove } = change;
+    // The guard tells a task from root by the name of this unit.
+    const unit = upgradeUnit(attemptId);
+    const words = upgradeCommand(this.#lockTimeoutS, mayRemove, await this.#fleet.select(signal, change));
+    const end = await this.#runUnit({ attemptId, unit, words, statePath: `${this.#statePath(unit)}-settings` }, signal);
+    if (end.succeeded || this.#succeededExceptForHooks(end)) return done(undefined);
+    const failure = await this.#judge("upgrade", end, signal);
+    if (!isRefusal(failure.reason)) return failedResult(failure);
+    return done(parseDpkgRefusal(end.lines) ?? failure.error);
   }
 
   async simulate(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult<SimulatedUpgrade>> {
     const { command } = this.#options;
-    const selection = await this.#select(signal, scope);
+    const selection = await this.#fleet.select(signal, scope);
     const run = await command(simulateCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
-    if (!run.succeeded) return this.#failStep("simulate", run, signal);
+    if (!run.succeeded) {
+      const failure = await this.#judge("simulate", run, signal);
+      // apt's error line does not name the dependency that the settings lack.
+      const refusal = scope?.settingsVersion === undefined ? "" : parseRefusal(wholeOutput(run));
+      return failedResult({ ...failure, error: bounded(refusal || failure.error) });
+    }
     const plan = parseSimulation(run.stdout);
     if (plan === null) return this.#failStep("simulate", run, signal);
-    const problem = await this.#checkBrokenRemovals(plan, signal);
+    const problem = await this.#checkBrokenRemovals(plan, selection, signal);
     if (problem !== undefined) return problem;
     const archives = await command(listArchivesCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
     if (!archives.succeeded) return this.#failStep("simulate", archives, signal);
@@ -297,7 +258,7 @@ export class AptPackageManager implements PackageManager {
    * so for a package that depends on a phased update.
    */
   async #withoutPhased(plan: UpgradePlan, selection: PackageSelection, signal: AbortSignal): Promise<UpgradePlan> {
-    if (plan.keptCount === 0) return plan;
+    if (plan.keptCount === 0 || selection.onlyAdditions) return plan;
     const run = await this.#options.command(simulateUnphasedCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
     const { kept, keptCount } = parseSimulation(run.stdout) ?? plan;
     return { ...plan, kept, keptCount };
@@ -322,9 +283,13 @@ export class AptPackageManager implements PackageManager {
    * new program but not its new library. If no source offers that library, apt removes the program. But the mirror
    * might just be syncing, and a later package index will have both.
    */
-  async #checkBrokenRemovals({ removed }: UpgradePlan, signal: AbortSignal): Promise<StepResult<never> | undefined> {
+  async #checkBrokenRemovals(
+    { removed }: UpgradePlan,
+    selection: PackageSelection,
+    signal: AbortSignal,
+  ): Promise<StepResult<never> | undefined> {
     if (removed.length === 0) return undefined;
-    const run = await this.#options.command(dependencyCheckCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
+    const run = await this.#options.command(dependencyCheckCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
     const unmet = parseUnmet(run.stdout);
     if (!run.succeeded && unmet.length === 0) return this.#failStep("simulate", run, signal);
     const name = removed.find((one) => unmet.includes(one.name))?.name;
@@ -335,8 +300,9 @@ export class AptPackageManager implements PackageManager {
 
   async download(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult> {
     const timeoutMs = loweredBound(APT_DOWNLOAD_TIMEOUT_MS, this.#options.bounds?.aptDownloadTimeoutMs);
-    const words = downloadCommand(this.#lockTimeoutS, await this.#select(signal, scope));
-    return await this.#fetch("download", words, timeoutMs + this.#lockTimeoutMs, signal);
+    const selection = await this.#fleet.select(signal, scope);
+    const words = downloadCommand(this.#lockTimeoutS, selection);
+    return await this.#fetch("download", words, timeoutMs + this.#lockTimeoutMs, signal, selection.options);
   }
 
   async configure(attemptId: string, signal: AbortSignal): Promise<StepResult> {
@@ -355,7 +321,7 @@ export class AptPackageManager implements PackageManager {
   async upgrade(change: PackageChange, signal: AbortSignal): Promise<StepResult> {
     const { attemptId, mayRemove } = change;
     const unit = upgradeUnit(attemptId);
-    const words = upgradeCommand(this.#lockTimeoutS, mayRemove, await this.#select(signal, change));
+    const words = upgradeCommand(this.#lockTimeoutS, mayRemove, await this.#fleet.select(signal, change));
     const result = await this.#change("upgrade", attemptId, unit, words, signal);
     // Delete the archives, which could fail the next upgrade's free-space check. Keep the unit's result file, because
     // the ledger has not recorded the result yet.
@@ -424,6 +390,7 @@ export class AptPackageManager implements PackageManager {
    * apt resumes partial files, so a try that downloads new bytes resets the count, even if it timed out. For
    * {@link FETCH_OUTAGE_MAX_MS} after such a try, failures that look like a network outage are not counted.
    *
+   * @param sourceOptions The options that choose the sources of a download
    * @returns the sources that a refresh has skipped
    */
   async #fetch(
@@ -431,6 +398,7 @@ export class AptPackageManager implements PackageManager {
     words: CommandWords,
     timeoutMs: number,
     signal: AbortSignal,
+    sourceOptions: readonly string[] = [],
   ): Promise<StepResult<SourceProblems>> {
     const { bounds, clock, command, log } = this.#options;
     const pauseMs = loweredBound(APT_FETCH_RETRY_MS, bounds?.aptFetchRetryMs);
@@ -468,7 +436,7 @@ export class AptPackageManager implements PackageManager {
       // Refresh the package index before retrying, because the mirror may have replaced an archive since the last
       // refresh.
       if (step === "download" && !isLocked && !isOutage) {
-        await command(refreshCommand(), this.#refreshTimeoutMs, signal);
+        await command([...refreshCommand(), ...sourceOptions], this.#refreshTimeoutMs, signal);
       }
     }
   }
@@ -494,16 +462,22 @@ export class AptPackageManager implements PackageManager {
     unit: string,
     words: CommandWords,
     signal: AbortSignal,
-    limitMs: number = APT_UPGRADE_TIMEOUT_MS,
+    limitMs?: number,
   ): Promise<StepResult> {
+    const end = await this.#runUnit({ attemptId, unit, words, statePath: this.#statePath(unit), limitMs }, signal);
+    return end.succeeded || this.#succeededExceptForHooks(end) ? done(undefined) : this.#failStep(step, end, signal);
+  }
+
+  async #runUnit(
+    { attemptId, limitMs = APT_UPGRADE_TIMEOUT_MS, ...change }: UnitRun,
+    signal: AbortSignal,
+  ): Promise<ChangeEnd> {
     const { bounds, clock, fs, paths, tool } = this.#options;
     await makeDirectoryDurably(fs, paths.systemUpgradeDirectory, STATE_MODE);
     await this.#forgetOthers(attemptId);
-    const timeoutMs = loweredBound(limitMs, bounds?.aptUpgradeTimeoutMs);
     // An upgrade may wait for two locks: the archives lock, then dpkg's.
-    const change = { unit, statePath: this.#statePath(unit), words, timeoutMs: timeoutMs + 2 * this.#lockTimeoutMs };
-    const end = await runChange({ fs, clock, tool }, change, signal);
-    return end.succeeded || this.#succeededExceptForHooks(end) ? done(undefined) : this.#failStep(step, end, signal);
+    const timeoutMs = loweredBound(limitMs, bounds?.aptUpgradeTimeoutMs) + 2 * this.#lockTimeoutMs;
+    return await runChange({ fs, clock, tool }, { ...change, timeoutMs }, signal);
   }
 
   #statePath(unit: string): string {

@@ -1,5 +1,5 @@
 /**
- * Changes packages in a transient unit that outlives the updater. The change starts at most once per unit name, and a
+ * Changes packages in a transient unit that outlives the updater. The change starts at most once per state file, and a
  * restarted updater finds it again.
  *
  * The unit's script keeps one small file: first `begun`, then the exit code. It overwrites the file in place, so that
@@ -24,9 +24,9 @@ export const APT_KILL_GRACE_MS = 30_000;
 const UPGRADE_RESULT_MAX_BYTES = 64;
 
 export interface UnitChange {
-  /** The name of the transient systemd unit. It is unique to the upgrade attempt and the step. */
+  /** The name of the transient systemd unit. It is unique to the upgrade attempt. */
   readonly unit: string;
-  /** Where the unit leaves its result. */
+  /** Where the unit leaves its result. It is unique to the change. */
   readonly statePath: string;
   readonly words: CommandWords;
   readonly timeoutMs: number;
@@ -41,6 +41,9 @@ interface ChangeContext {
 /** How a command that changes packages ended. `lost` means that its unit ended without leaving a result. */
 export type ChangeEnd = CommandEnd & { readonly succeeded: boolean; readonly lost?: boolean };
 
+/** The line with which the script begins its output. A task uses one unit for its settings and then for its patches. */
+const FIRST_LINE = "A change of packages begins";
+
 /**
  * The script ignores TERM, so that during a shutdown dpkg can finish for as long as systemd allows. It enforces the
  * timeout itself, so that a timeout also leaves a result.
@@ -49,8 +52,8 @@ export type ChangeEnd = CommandEnd & { readonly succeeded: boolean; readonly los
  * the timeout. If the kernel's `oom_kill` counter has risen, it blames the OOM killer, which may have hit only a child.
  * Without per-unit memory accounting, as on a Raspberry Pi, it reads the machine-wide counter.
  *
- * The script also syncs `/boot/firmware`, because Debian's kernel hook leaves a Raspberry Pi's `config.txt` unsynced,
- * even when a kernel is only removed.
+ * The script also syncs `/boot` and `/boot/firmware`, because kernel hooks leave GRUB's menu and a Raspberry Pi's
+ * `config.txt` unsynced, even when a kernel is only removed.
  */
 const SCRIPT = `
 state=$1; limit=$2; grace=$3; shift 3
@@ -61,11 +64,13 @@ kills() {
 }
 trap : TERM
 printf '%-63s\\n' begun >"$state.tmp" && sync "$state.tmp" && mv -f "$state.tmp" "$state" && sync "$(dirname "$state")" || exit 1
+echo '${FIRST_LINE}'
 end=$(($(now) + limit)); before=$(kills)
 timeout --kill-after="$grace" "$limit" "$@" </dev/null
 code=$?; why=
 if [ "$code" -eq 137 ] && [ "$(now)" -ge "$end" ]; then why=late
 elif [ "$code" -ne 0 ] && [ "$(kills)" != "$before" ]; then why=memory; fi
+sync -f /boot
 if mountpoint -q /boot/firmware; then sync -f /boot/firmware; fi
 printf '%-63s\\n' "$code $why" 1<>"$state"
 sync "$state"`;
@@ -228,7 +233,8 @@ class Change {
     const args = ["--quiet", "--no-pager", "--output=cat", `--lines=${JOURNAL_LINES}`, `--unit=${this.#change.unit}`];
     const run = await tool("journalctl", args, SYSTEM_TOOL_TIMEOUT_MS, signal);
     signal.throwIfAborted();
-    return outputLines(run.stdout, JOURNAL_LINES);
+    const lines = outputLines(run.stdout, JOURNAL_LINES);
+    return lines.slice(lines.lastIndexOf(FIRST_LINE) + 1);
   }
 }
 

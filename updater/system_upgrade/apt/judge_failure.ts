@@ -111,6 +111,11 @@ export function onlyHooksFailed(lines: readonly string[]): boolean {
   return errors.length > 0 && errors.every((line) => HOOK.test(line));
 }
 
+/** Whether dpkg or our hook has refused the packages of a run, as opposed to a fault of the device such as a lock. */
+export function isRefusal(reason: string): boolean {
+  return ["UpgradeFailed", "ProtectedRemoval"].includes(reason);
+}
+
 /** Whether a failed fetch may succeed if retried. */
 export function isWorthRepeating(reason: string): boolean {
   return ["IndexRefreshFailed", "DownloadFailed", "HashMismatch", "OutOfMemory"].includes(reason);

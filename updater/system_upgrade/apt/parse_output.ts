@@ -4,7 +4,14 @@
  * @module
  */
 import { defined } from "../../../contracts/core/defined.ts";
+import { SETTINGS_PACKAGE } from "../../../contracts/devices/settings.ts";
+import type { UnitCommandRun } from "../ports.ts";
 import { packageName, type PlannedPackage, type UpgradePlan } from "../upgrade_plan.ts";
+
+/** Joins a command's stdout and stderr. Unlike in `UnitCommandRun.lines`, long lines are not truncated. */
+export function wholeOutput({ stdout, stderr = "" }: UnitCommandRun): string {
+  return `${stdout}\n${stderr}`;
+}
 
 const INSTALL = /^Inst (\S+)(?: \[([^\]]*)\])? \((\S+)/;
 const REMOVE = /^(?:Remv|Purg) (\S+)(?: \[([^\]]*)\])?/;
@@ -52,6 +59,20 @@ export function parseUnmet(output: string): string[] {
 export function parseRefusal(output: string): string {
   const unmet = /^The following packages have unmet dependencies:\n((?: .*\n?)+)/m.exec(output)?.[1];
   return (unmet ?? /^E: (.*)/m.exec(output)?.[1] ?? "").replaceAll(/\s+/g, " ").trim();
+}
+
+/**
+ * Says in one line why dpkg has refused to install the settings. dpkg prints the reason below its first error. If that
+ * reason is only that the package's script failed, the script's own last line says more.
+ */
+export function parseDpkgRefusal(lines: readonly string[]): string | undefined {
+  const index = lines.findIndex((line) => line.startsWith("dpkg: error processing "));
+  if (index < 0) return undefined;
+  const reason = lines[index + 1]?.trim();
+  const prefix = `${SETTINGS_PACKAGE}: `;
+  const ownLine = lines.slice(0, index).findLast((line) => line.startsWith(prefix));
+  const hasScriptFailed = reason?.includes(SETTINGS_PACKAGE) && reason.includes("script subprocess");
+  return hasScriptFailed && ownLine !== undefined ? ownLine.slice(prefix.length) : reason;
 }
 
 export interface PlannedArchive {
