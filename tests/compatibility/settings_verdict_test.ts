@@ -6,7 +6,7 @@ import { LEDGER_START_MS, NEXT_BOOT, SAMPLE_LEDGERS } from "../../testing/sample
 import { FIRST_HEARTBEAT } from "../../testing/scripted/scripted_system.ts";
 import { judgeSettings, withSettingsResult } from "../../updater/system_upgrade/settings_result.ts";
 import { recoverRun } from "../../updater/system_upgrade/transitions.ts";
-import { SEVENTH_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { EIGHTH_RELEASE, SEVENTH_RELEASE, testWithRelease } from "./kept_releases.ts";
 
 testWithRelease("its updater opens the ledger, and its operator passes no canary without settings", async (release) => {
   const { rebooting } = SAMPLE_LEDGERS;
@@ -26,3 +26,18 @@ testWithRelease("its updater opens the ledger, and its operator passes no canary
   });
   assertEquals(results, [["accepted", undefined, undefined], ["failed", "SettingsNotInstalled", undefined]]);
 }, { only: [SEVENTH_RELEASE] });
+
+testWithRelease(
+  "its programs read the ledger and the status in each state of an upgrade with held settings",
+  async (release) => {
+    const { ledgerDecoder } = await importFrom(release, "contracts/updater/ledger.ts");
+    const { systemUpgradeStatus } = await importFrom(release, "contracts/updater/system_upgrade.ts");
+    for (const [state, ledger] of Object.entries(SAMPLE_LEDGERS)) {
+      if (ledger.run === null) continue;
+      const run = { ...ledger.run, summary: { ...ledger.run.summary, heldSettings: { version: "7", offered: true } } };
+      const phases = [ledgerDecoder({ ...ledger, run }, "").run.phase, systemUpgradeStatus(statusOfRun(run), "").phase];
+      assertEquals(phases, [run.phase, run.phase], state);
+    }
+  },
+  { only: [EIGHTH_RELEASE] },
+);
