@@ -30,11 +30,11 @@ import { busError } from "../../lib/bus/bus_error.ts";
 import { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { isFollowed } from "../../lib/bus/buckets/republish.ts";
+import { saveBucket } from "../../lib/bus/admin/bucket_archive.ts";
 import { heartbeatStorage } from "../../lib/bus/admin/heartbeat_storage.ts";
 import { readRestoreHold, setRestoreHold } from "../../lib/bus/admin/restore_hold.ts";
 import {
   BACKUP_CHUNK_BYTES,
-  readArchive,
   readStreamFacts,
   type StreamFacts,
   writeArchive,
@@ -43,7 +43,7 @@ import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFileWith } from "../../lib/durable/replace_file.ts";
 import { requireOwnPath } from "./backup_folder.ts";
 import type { Folder } from "./folder.ts";
-import { findFormatProblem, rehearse } from "./rehearsal.ts";
+import { findFormatProblem, rehearse, type RestoredStream } from "./rehearsal.ts";
 
 export const MANIFEST_FILE = "backup.json";
 
@@ -111,7 +111,7 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
       join(folder.path, archiveName(name)),
       { mode: 0o600 },
       (file) =>
-        readArchive(core, streamName(name), async (chunk) => {
+        saveBucket(core, name, async (chunk) => {
           await beforeWrite(chunk.length);
           hash.update(chunk);
           return await file.write(chunk);
@@ -199,6 +199,14 @@ export async function whyServerIsTooOld(core: BusCore, folder: Folder): Promise<
   return undefined;
 }
 
+/** How a restore tells the user what happens. */
+interface RestoreReports {
+  readonly onBucket: OnBucket;
+  /** Called often with the current step, such as `rehearsing device-info, 320 of 1000 entries`. */
+  readonly onProgress: (step: string) => void;
+  readonly warn: (text: string) => Promise<void>;
+}
+
 /**
  * Restores a backup. The restore is rehearsed before any data is deleted. Afterwards the operator processes only
  * observe the fleet, until a user resumes them.
@@ -207,9 +215,9 @@ export async function restore(
   core: BusCore,
   folder: Folder,
   options: RestoreOptions,
-  onBucket: OnBucket,
-  warn: (text: string) => Promise<void>,
+  reports: RestoreReports,
 ): Promise<string> {
+  const { onBucket, onProgress, warn } = reports;
   const { createdAt, buckets } = await verifiedManifest(folder);
   const replicas = core.clustered ? 3 : 1;
   const streams = buckets.map(({ config, name, sha256, state }) => ({
@@ -228,7 +236,11 @@ export async function restore(
   }));
   const replaced = await bucketsToDelete(core, options);
   await requireNobodyWatching(core);
-  await using rehearsal = await rehearse(core, streams, [...replaced.values()], replicas);
+  await using rehearsal = await rehearse(core, streams, [...replaced.values()], {
+    replicas,
+    withArchives: options.replace ?? false,
+    onProgress: (stream, sent) => onProgress(`rehearsing ${progressText(stream, sent)}`),
+  });
   if (rehearsal === null) {
     await warn("restoring without a rehearsal, because this login may not use streams named FLEET_RESTORE_TRIAL_…");
   }
@@ -240,13 +252,13 @@ export async function restore(
   for (const name of existing.keys()) {
     await core.apiCall(`${API_PREFIX}.STREAM.DELETE.${streamName(name)}`, null, `delete bucket ${name}`);
   }
-  for (const { archive, bucket, config, filledWhen, state } of streams) {
+  for (const stream of streams) {
+    const { archive, bucket, config, filledWhen } = stream;
     if (archive === undefined) {
       await core.apiCall(`${API_PREFIX}.STREAM.CREATE.${config.name}`, config, `create bucket ${bucket}`);
       await onBucket(bucket, `empty until ${filledWhen}`);
     } else {
-      await writeArchive(core, config.name, { config, state }, archive());
-      await onBucket(bucket, entryCountText(state.messages));
+      await onBucket(bucket, entryCountText(await restoreArchive(core, stream, archive(), reports)));
     }
   }
   if (buckets.some(({ name }) => name === BUCKETS.logins)) {
@@ -260,6 +272,31 @@ export async function restore(
   );
   await setRestoreHold(core, "restored", replicas);
   return createdAt;
+}
+
+function progressText({ bucket, state }: RestoredStream, sent: number): string {
+  return sent === 0 ? bucket : `${bucket}, ${sent} of ${entryCountText(state.messages)}`;
+}
+
+/** Restores one bucket from its archive, and returns the number of entries that the bucket then has. */
+async function restoreArchive(
+  core: BusCore,
+  stream: RestoredStream,
+  chunks: AsyncIterable<Uint8Array>,
+  { onProgress, warn }: RestoreReports,
+): Promise<number> {
+  const { bucket, config, state } = stream;
+  const restored = await writeArchive(core, { config, state }, chunks, {
+    what: `restore ${bucket}`,
+    onProgress: (sent) => onProgress(`writing ${progressText(stream, sent)}`),
+  });
+  // A backup that Harmony Fleet 0.4.0 took on nats-server 2.15 can lack keys. In a bucket with a maximum age, the
+  // count cannot show that, because the restore drops the entries that have expired since the backup.
+  const missing = Number(state.messages) - restored;
+  if (missing > 0 && !config.max_age) {
+    await warn(`${bucket} lacks ${entryCountText(missing)} that changed while the backup was taken`);
+  }
+  return restored;
 }
 
 /**

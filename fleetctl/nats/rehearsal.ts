@@ -7,6 +7,7 @@
 import { randomBytes } from "node:crypto";
 import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { API_PREFIX, RESTORE_HOLD_STREAM } from "../../contracts/subjects.ts";
+import { hasEntries } from "../../lib/bus/admin/archive/entries.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import {
   BACKUP_CHUNK_BYTES,
@@ -25,17 +26,22 @@ const api = (verb: string, stream: unknown) => `${API_PREFIX}.STREAM.${verb}.${s
  */
 const trialName = () => TRIAL_PREFIX + randomBytes(4).toString("hex");
 
-/**
- * The magic string that starts a stream archive from nats-server 2.15 or newer. Archives are compressed, but this
- * string still appears verbatim in their first bytes.
- */
-const NEWER_FORMAT = "NATSARC1";
-
 /** A NATS stream from the backup, described as the restore will create it. */
 export interface RestoredStream extends StreamFacts {
   readonly bucket: string;
   /** Reads the stream's archive. Absent if the stream starts empty. */
   readonly archive?: (() => AsyncIterable<Uint8Array>) | undefined;
+}
+
+interface Rehearsal {
+  readonly replicas: number;
+  /**
+   * Whether the archives are tried too, and not only the streams' settings. That takes as long as the restore itself,
+   * and is worth it only if the restore may delete data.
+   */
+  readonly withArchives: boolean;
+  /** Reports how many of a stream's messages the server has got so far. */
+  readonly onProgress: (stream: RestoredStream, messages: number) => void;
 }
 
 /**
@@ -52,15 +58,13 @@ export async function rehearse(
   core: BusCore,
   streams: readonly RestoredStream[],
   current: readonly StreamFacts[],
-  replicas: number,
+  { onProgress, replicas, withArchives }: Rehearsal,
 ): Promise<AsyncDisposable | null> {
   const cleanUp = () => removeLeftovers(core).catch(() => {});
   try {
     await tryPermissions(core, restoreSubjects(streams, current));
-    if (!await mayUseTrials(core)) {
-      for (const stream of streams) await requireKnownFormat(core, stream);
-      return null;
-    }
+    for (const stream of streams) await requireKnownFormat(core, stream);
+    if (!await mayUseTrials(core)) return null;
     await removeLeftovers(core);
     // Create a placeholder, so that the fleet's NATS account always has a stream during the restore. When an account's
     // last stream is deleted, the server removes the account's folder in the background, even if a new stream is
@@ -71,7 +75,9 @@ export async function rehearse(
       `create a stream${where(replicas)} for the rehearsal`,
     );
     const filler = await tryRoom(core, streams, current, replicas);
-    for (const stream of streams) await tryStream(core, stream);
+    for (const stream of streams) {
+      await tryStream(core, withArchives ? stream : { ...stream, archive: undefined }, onProgress);
+    }
     if (filler !== undefined) await remove(core, filler);
     return { [Symbol.asyncDispose]: cleanUp };
   } catch (error) {
@@ -160,21 +166,22 @@ async function tryRoom(
  * Tests one stream of the backup by restoring a temporary copy and then deleting it. The copy must not disturb the live
  * stream, so it has its own name and subject, and republishes nothing. It has no size limit, so it reserves no storage.
  */
-async function tryStream(core: BusCore, stream: RestoredStream): Promise<void> {
+async function tryStream(core: BusCore, stream: RestoredStream, onProgress: Rehearsal["onProgress"]): Promise<void> {
   const { archive, bucket, config: real, state } = stream;
   const name = trialName();
   const config = { ...real, name, subjects: [name], republish: undefined, max_bytes: -1 };
   const what = `restore ${bucket}`;
   try {
     if (archive === undefined) await core.apiCall(api("CREATE", name), config, what);
-    else await writeArchive(core, name, { config, state }, archive(), what);
+    else {await writeArchive(core, { config, state }, archive(), {
+        what,
+        onProgress: (sent) => onProgress(stream, sent),
+      });}
   } catch (error) {
-    if (!isFleetError(error, "E_BUS_REJECTED") || archive === undefined) throw error;
     // Treat a name mismatch as success. An archive from before nats-server 2.15 contains its stream's name, which
     // differs from the temporary name. The server compares the names only after unpacking everything, so the archive is
     // intact.
-    if (error.message.includes("stream names do not match")) return;
-    await requireKnownFormat(core, stream);
+    if (isFleetError(error, "E_BUS_REJECTED") && error.message.includes("stream names do not match")) return;
     throw error;
   }
   await remove(core, name);
@@ -193,7 +200,7 @@ export async function findFormatProblem(
   const version = core.connection.info?.version ?? "";
   if (!/^2\.1[0-4]\./.test(version)) return undefined;
   for await (const chunk of archive()) {
-    if (!new TextDecoder().decode(chunk.subarray(0, 64)).includes(NEWER_FORMAT)) return undefined;
+    if (!hasEntries(chunk)) return undefined;
     return `the backup needs nats-server 2.15 or newer, and this server is ${version}`;
   }
   return undefined;

@@ -129,7 +129,12 @@ async function restoreCommand(
     if (options.dryRun || effect !== undefined) await reviewConsequence(consequence, options, terminal);
     if (options.dryRun) return;
   }
-  const createdAt = await restore(core, folder, options, bucketPrinter(terminal), warn);
+  const createdAt = await withProgress(terminal, "restoring", (onProgress, aside) =>
+    restore(core, folder, options, {
+      onBucket: (bucket, outcome) => aside(() => bucketPrinter(terminal)(bucket, outcome)),
+      onProgress,
+      warn: (text) => aside(() => warn(text)),
+    }));
   await terminal.out(`Restored the backup of ${createdAt}. Next:
   1. Restart NATS, so that devices report their current state, and start the operator.
   2. Read what it would write, and correct the resources that have changed since the backup.

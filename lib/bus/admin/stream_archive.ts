@@ -10,6 +10,8 @@ import { withDeadline } from "../../deadline.ts";
 import { type BusCore, parseJsonAnswer } from "../messaging/bus_core.ts";
 import { API_ERROR, apiError, busError } from "../bus_error.ts";
 import { createInbox } from "../nats_core.ts";
+import { portionsOf } from "./archive/portions.ts";
+import { DamagedArchiveError } from "./archive/records.ts";
 
 /** Size of one message of a backup or restore, in bytes; well below the default `max_payload`. */
 export const BACKUP_CHUNK_BYTES = 131_072;
@@ -67,22 +69,42 @@ export async function readArchive(
   }
 }
 
+interface RestoreSteps {
+  /** The action, for error messages: "restore device-info". */
+  readonly what: string;
+  /** Called with the number of messages that the server has got so far. It stays zero for an older server's archive. */
+  readonly onProgress: (messages: number) => void;
+}
+
 /**
  * Restores a stream from its archive. The stream must not exist. No chunk may be empty or exceed
  * {@link BACKUP_CHUNK_BYTES}.
+ *
+ * @returns the number of messages in the restored stream
  */
 export async function writeArchive(
   core: BusCore,
-  stream: string,
   facts: StreamFacts,
   chunks: AsyncIterable<Uint8Array>,
-  what = `restore ${stream}`,
-): Promise<void> {
-  const answer = await core.apiCall(`${API_PREFIX}.STREAM.RESTORE.${stream}`, facts, what, BACKUP_STALL_MS);
+  { onProgress, what }: RestoreSteps,
+): Promise<number> {
+  const answer = await core.apiCall(`${API_PREFIX}.STREAM.RESTORE.${facts.config.name}`, facts, what, BACKUP_STALL_MS);
   const subject = String(answer.deliver_subject);
-  for await (const data of chunks) {
-    const refusal = (await core.request({ subject, what, data, timeoutMs: BACKUP_STALL_MS })).string();
-    if (refusal !== "") throw busError("E_BUS_REJECTED", `Cannot ${what}: ${refusal}`);
+  const finish = () => core.apiCall(subject, null, what, BACKUP_STALL_MS);
+  let sent = 0;
+  try {
+    for await (const { bytes, messages } of portionsOf(chunks)) {
+      const refusal = (await core.request({ subject, what, data: bytes, timeoutMs: BACKUP_STALL_MS })).string();
+      if (refusal !== "") throw busError("E_BUS_REJECTED", `Cannot ${what}: ${refusal}`);
+      sent += messages;
+      onProgress(sent);
+    }
+  } catch (error) {
+    if (!(error instanceof DamagedArchiveError)) throw error;
+    // End the upload, so that the server gives up now, and the caller can delete the partial stream.
+    await finish().catch(() => {});
+    throw busError("E_BUS_REJECTED", `Cannot ${what}: the archive is damaged: ${error.message}`, error);
   }
-  await core.apiCall(subject, null, what, BACKUP_STALL_MS);
+  const { state } = await finish();
+  return Number((state as StreamFacts["state"] | undefined)?.messages);
 }
