@@ -12,6 +12,7 @@ import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
 import { measureAged } from "./aged_fleet.ts";
 import { measureAgents, measureAgentsRestart } from "./agent_fleet.ts";
 import { measureApply } from "./apply.ts";
+import { measureBackups } from "./backups.ts";
 import { measureClusterHeartbeats } from "./cluster_heartbeats.ts";
 import { measureHawkbit } from "./hawkbit.ts";
 import { measureJoins } from "./joins.ts";
@@ -38,6 +39,7 @@ const SERIES = {
   joins: measureJoins,
   apply: measureApply,
   packages: measurePackages,
+  backup: measureBackups,
   link: measureSlowDeployment,
 };
 type Series = keyof typeof SERIES;
@@ -64,6 +66,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --joins N,...      fleets that join with one token at once, then log in by key and by token
   --apply N,...      fleetctl apply of up to 10000 Devices over a link of 50 ms: new, unchanged, all changed
   --packages N,...   fleetctl get devices with and without --package, where each device has a list of 10 KB
+  --backup N,...     scripted fleets after one release and one deployment: a backup, and restores with and without syncing
   --link KBIT,...    one agent gets the largest deployment over a link of that speed, with a round trip of 600 ms
   --traffic S        watch a default and a metered device at rest for S seconds, on a fast clock; 440 cover every read
   --real-time        do that on the true clock; a metered device first takes 15 minutes to settle

@@ -36,8 +36,9 @@ export async function startScriptedFleet(
   stack: AsyncDisposableStack,
   { directory, size }: FleetRun,
   choice?: OperatorChoice,
+  serverProgram?: string,
 ): Promise<ScriptedFleet> {
-  const broker = await startBroker(stack, directory, 0);
+  const broker = await startBroker(stack, directory, 0, "", serverProgram);
   const operator = await startOperator(stack, broker, size, choice);
   const devices = new ScriptedDevices(operator.bus, size);
   const ending = new AbortController();
