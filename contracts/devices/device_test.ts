@@ -1,5 +1,5 @@
 import { assertRejected, assertStrictDecoder } from "../../testing/assert/strict_decoder.ts";
-import { beat, info } from "../../testing/samples/fleet_documents.ts";
+import { beat, HELD_SETTINGS, info } from "../../testing/samples/fleet_documents.ts";
 import { TILL_INVENTORY } from "../../testing/samples/inventory.ts";
 import { deviceInfo, heartbeat } from "./device.ts";
 import { CAPABILITIES_MAX, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX, SHORT_TEXT_MAX_CHARS } from "../core/limits.ts";
@@ -10,13 +10,7 @@ pure("a device info validates every field", () => {
   const updater = {
     ...info.updater,
     packageProblem: "it did not start",
-    undoneSettings: {
-      version: "20260601.120000",
-      verdict: "rejected",
-      cause: "the boot ended in emergency mode",
-      held: true,
-      superseded: true,
-    },
+    undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
   };
   const workloads = {

@@ -1,5 +1,5 @@
 import { assertRejected, assertStrictDecoder } from "../../testing/assert/strict_decoder.ts";
-import { device } from "../../testing/samples/fleet_documents.ts";
+import { device, HELD_SETTINGS } from "../../testing/samples/fleet_documents.ts";
 import { TILL_INVENTORY } from "../../testing/samples/inventory.ts";
 import { DEVICE_ID_LABEL, deviceSpec, deviceStatus, LIVENESS } from "./device_resource.ts";
 import {
@@ -77,13 +77,7 @@ pure("a device's spec and status validate every field", () => {
     upgrade: { ...status.upgrade, downloadedBytes: 1, rolledBack: true },
     goodBinaries: [binary.artifactSha256],
     packageProblem: "it did not start",
-    undoneSettings: {
-      version: "20260601.120000",
-      verdict: "rejected",
-      cause: "the boot ended in emergency mode",
-      held: true,
-      superseded: true,
-    },
+    undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
     supportProblem: "it is not JSON",
     credentialsExpireAt: time,

@@ -1,6 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
 import { assertRejected, assertStrictDecoder } from "../../testing/assert/strict_decoder.ts";
-import { runId, systemAttempt, systemFailed, systemSucceeded } from "../../testing/samples/task_documents.ts";
+import {
+  FULL_SUMMARY,
+  runId,
+  systemAttempt,
+  systemFailed,
+  systemSucceeded,
+} from "../../testing/samples/task_documents.ts";
 import { COMMAND_REPORT_MAX_BYTES, PACKAGE_NAME_MAX_CHARS, PACKAGES_NAMED_MAX } from "../core/limits.ts";
 import {
   commandReport,
@@ -20,13 +26,7 @@ pure("a system attempt and status validate every field", () => {
   assertStrictDecoder(systemUpgradeStatus, {
     ...systemSucceeded,
     ...systemFailed,
-    summary: {
-      ...systemSucceeded.summary,
-      withoutSources: true,
-      bootFallback: true,
-      bootRisk: "firmware",
-      heldSettings: { version: "7", offered: true },
-    },
+    summary: FULL_SUMMARY,
   });
 });
 

@@ -1,7 +1,8 @@
 import { assertEquals, assertNotEquals } from "@std/assert";
 import { assertRejected, assertStrictDecoder } from "../../testing/assert/strict_decoder.ts";
+import { HELD_SETTINGS } from "../../testing/samples/fleet_documents.ts";
 import { TILL_INVENTORY } from "../../testing/samples/inventory.ts";
-import { systemAttempt, systemFailed, systemSucceeded } from "../../testing/samples/task_documents.ts";
+import { FULL_SUMMARY, systemAttempt, systemFailed, systemSucceeded } from "../../testing/samples/task_documents.ts";
 import { attempt, newerAttempt, statusRolledBack } from "../../testing/samples/upgrade_documents.ts";
 import { AGENT_UPGRADE_SCHEMA, agentUpgradeAttempt } from "../releases/agent_upgrade.ts";
 import { object } from "../core/codec.ts";
@@ -105,26 +106,14 @@ pure("the parts of a response validate every field", () => {
     systemUpgrade: {
       ...systemSucceeded,
       ...systemFailed,
-      summary: {
-        ...systemSucceeded.summary,
-        withoutSources: true,
-        bootFallback: true,
-        bootRisk: "firmware",
-        heldSettings: { version: "7", offered: true },
-      },
+      summary: FULL_SUMMARY,
     },
     reboot: { attemptId: outcome.attemptId, error: "systemd refused it" },
     ledgerProblem: "its checksum is wrong",
     linkProblem: "it selects nothing",
     inventory: TILL_INVENTORY,
     packageProblem: "it did not start",
-    undoneSettings: {
-      version: "20260601.120000",
-      verdict: "rejected",
-      cause: "the boot ended in emergency mode",
-      held: true,
-      superseded: true,
-    },
+    undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
     journalProblem: "the file system is read-only",
     hold: { reason: "disk", until: "2030-01-01T00:00:00.000Z" },

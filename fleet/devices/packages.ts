@@ -108,7 +108,7 @@ export function answerPackageQuery(
   return { matches: { versions: matches, undone: undoneMatches }, summary, warning: warning || undefined };
 }
 
-/** Finds the devices that have undone the settings that they report as installed. dpkg keeps a version after a rollback. */
+/** Finds the devices that have undone the settings that they list. dpkg keeps the new version after a rollback. */
 function undoneVersions(devices: readonly Device[], reported: PackageVersions): Map<string, string> {
   const undone = new Map<string, string>();
   for (const { metadata: { name }, status } of devices) {

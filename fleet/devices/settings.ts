@@ -21,7 +21,8 @@ interface SettingsProblem {
 
 /** Says why a canary stops its tasks although `apt-mark hold` exempts it from the settings. */
 export function heldCanaryText(version: string): string {
-  return `this canary has undone settings ${version}, and despite apt-mark hold it stops its tasks while the repository offers that version`;
+  return `this canary has undone settings ${version}, and despite apt-mark hold it stops its tasks ` +
+    "while the repository offers that version";
 }
 
 /**

@@ -170,7 +170,8 @@ async function canaryAdvice({ metadata, status }: TaskRun, nowMs: number, fleet:
  * install, so it passes the next task, and the other devices install the bad package.
  */
 export const CORRECT_PACKAGE_STEP =
-  "if a package is at fault, forbid that version with an apt pin in your settings (docs/guides/settings.md): repairing the canary protects no other device";
+  "if a package is at fault, forbid that version with an apt pin in your settings (docs/guides/settings.md): " +
+  "repairing the canary protects no other device";
 
 /**
  * What to do about a task that is blocked or has failed. A failed task never resumes, so most advice ends with starting
@@ -248,7 +249,7 @@ export function taskAdvice({ metadata, spec, status }: TaskRun, leftOut: readonl
       // Only a held canary stops a task in which no device has failed.
       if (status.failed === 0) {
         return advise(
-          `A canary has undone the settings that your repository offers, so the remaining devices were not ${words.done}`,
+          `A canary has undone the settings that your repository offers, so no other device was ${words.done}`,
           [
             "correct the settings and publish a new build, then start a new task",
           ],

@@ -151,3 +151,12 @@ export const minimalReleaseSpec = {
   allowedGroups: ["production"],
   targetSelector: {},
 };
+
+/** Undone settings with every optional field. */
+export const HELD_SETTINGS = {
+  version: "20260601.120000",
+  verdict: "rejected",
+  cause: "the boot ended in emergency mode",
+  held: true,
+  superseded: true,
+} as const;

@@ -7,7 +7,8 @@ import { canonicalDigest } from "../../contracts/core/digest.ts";
 import { EMPTY_LEDGER, type Ledger, type LedgerRun, type UpgradeFailure } from "../../contracts/updater/ledger.ts";
 import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../contracts/updater/system_upgrade.ts";
 import type { BootFallback } from "../../updater/system_upgrade/ports.ts";
-import { beginRun, moveRun, type RunMove, type SystemEvent } from "../../updater/system_upgrade/transitions.ts";
+import type { SystemEvent } from "../../updater/system_upgrade/events.ts";
+import { beginRun, moveRun, type RunMove } from "../../updater/system_upgrade/transitions.ts";
 
 /** Time at which the sample attempt is accepted, in ms since the epoch. */
 export const LEDGER_START_MS = Date.parse("2026-06-01T12:00:00.000Z");

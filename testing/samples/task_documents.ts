@@ -183,3 +183,12 @@ export const historyRecord: TaskHistoryRecord = {
   completedAt: taskRun.status.completedAt,
   lastError,
 };
+
+/** The summary of a system upgrade with every optional field. */
+export const FULL_SUMMARY = {
+  ...systemSucceeded.summary,
+  withoutSources: true,
+  bootFallback: true,
+  bootRisk: "firmware",
+  heldSettings: { version: "7", offered: true },
+};

@@ -6,6 +6,7 @@
 import { accepts } from "../../contracts/core/codec.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { SETTINGS_PACKAGE } from "../../contracts/devices/settings.ts";
 import { type FailureReason, type Ledger, statusOfRun, upgradeFailure } from "../../contracts/updater/ledger.ts";
 import { PACKAGES_NAMED_MAX } from "../../contracts/core/limits.ts";
 import { type PackageGroup, packageName } from "../../contracts/updater/system_upgrade.ts";
@@ -27,14 +28,8 @@ import type {
 import { needsBoot, needsRetry } from "./guard_record.ts";
 import { notInstalledText } from "./settings_result.ts";
 import { isBootShort, spaceProblem, type UpgradeLoad } from "./space_rule.ts";
-import {
-  type BootFacts,
-  type PackageCounts,
-  recoverRun,
-  type SystemEffect,
-  type SystemEvent,
-  upgradeTransition,
-} from "./transitions.ts";
+import type { PackageCounts, SystemEffect, SystemEvent } from "./events.ts";
+import { type BootFacts, recoverRun, upgradeTransition } from "./transitions.ts";
 import { affectsBoot, kernelsIn, protectedRemovals, type UpgradePlan } from "./upgrade_plan.ts";
 
 export interface StepContext {
@@ -123,12 +118,15 @@ const STEPS_BEFORE_TRIAL: ReadonlySet<SystemEffect["kind"]> = new Set([
   "UpgradePackages",
 ]);
 
-/** Whether settings await their trial, and no package is unfinished. A half-configured system may not boot. */
+/**
+ * Whether settings await their trial, and no other package is unfinished. A half-configured system may not boot. But
+ * settings that break dpkg's own configuration stay unconfigured themselves, and the guard completes them at the boot.
+ */
 async function canStartTrial({ packages, settings }: StepContext, signal: AbortSignal): Promise<boolean> {
   const verdict = (await settings?.read())?.verdict;
   if (verdict !== "installed" && verdict !== "pending") return false;
   const state = await packages.inspect(signal);
-  return state.ok && state.value.unfinished.length === 0;
+  return state.ok && state.value.unfinished.every((name) => name === SETTINGS_PACKAGE);
 }
 
 /** Counts the packages that have really changed, in an upgrade that has put settings in place. */

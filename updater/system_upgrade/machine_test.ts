@@ -3,7 +3,7 @@ import { errnoError } from "../../lib/durable/file_system.ts";
 import { NO_FALLBACK } from "../../testing/samples/ledger_samples.ts";
 import { executeStep } from "./machine.ts";
 import type { BootFallback, KernelScope, PackageState } from "./ports.ts";
-import type { SystemEffect, SystemEvent } from "./transitions.ts";
+import type { SystemEffect, SystemEvent } from "./events.ts";
 import type { UpgradePlan } from "./upgrade_plan.ts";
 
 const MIB = 1_024 * 1_024;

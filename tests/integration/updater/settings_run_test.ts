@@ -99,6 +99,14 @@ testWithApt(
   },
 );
 
+testWithApt("settings that dpkg cannot configure still get their trial", async () => {
+  await using device = await AptDevice.create({ tool: {} });
+  const postinst = `#!/bin/sh\necho verdict=installed >${device.root}/guard/record\nexit 1\n`;
+  await device.publishSettings("7", { files: { "DEBIAN/postinst": postinst } });
+  assertMatch(resultOf(await device.task()), /^failed UpgradeFailed: /);
+  assertEquals(device.reboots, 1);
+});
+
 testWithApt(
   "a patch that stays unfinished keeps the device from rebooting, and a pin still arrives afterwards",
   async () => {

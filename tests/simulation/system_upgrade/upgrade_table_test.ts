@@ -7,13 +7,8 @@ import {
   upgradeFailure,
 } from "../../../contracts/updater/ledger.ts";
 import { isTerminalSystemPhase, systemUpgradeStatus } from "../../../contracts/updater/system_upgrade.ts";
-import {
-  recoverRun,
-  type SystemEffect,
-  type SystemEvent,
-  type SystemOutcome,
-  upgradeTransition,
-} from "../../../updater/system_upgrade/transitions.ts";
+import type { SystemEffect, SystemEvent } from "../../../updater/system_upgrade/events.ts";
+import { recoverRun, type SystemOutcome, upgradeTransition } from "../../../updater/system_upgrade/transitions.ts";
 import {
   APT_FAILURE,
   FIRST_BOOT,

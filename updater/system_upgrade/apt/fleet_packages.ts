@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { SETTINGS_PACKAGE } from "../../../contracts/devices/settings.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
+import { SETTINGS_PACKAGE } from "../../../contracts/devices/settings.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { APT_LOOK_TIMEOUT_MS } from "../linux_host.ts";
@@ -95,8 +95,8 @@ export class FleetPackages {
   }
 
   /**
-   * If an interrupted upgrade has left unmet dependencies, apt refuses to install single packages. The settings then come
-   * with the upgrade that repairs the system.
+   * If an interrupted upgrade has left unmet dependencies, apt refuses to install single packages. The settings then
+   * come with the upgrade that repairs the system.
    */
   async #selectSettings(version: string, isPartial: boolean, signal: AbortSignal): Promise<PackageSelection> {
     const check = await this.#options.command(dependencyCheckCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
@@ -163,8 +163,8 @@ export class FleetPackages {
   }
 
   /**
-   * A new default release counts at once, like a pin. But apt refuses one that only the new sources have, so the earlier
-   * default release then stays with the earlier sources.
+   * A new default release counts at once, like a pin. But apt refuses one that only the new sources have, so the
+   * earlier default release then stays with the earlier sources.
    */
   async #optionsOf(snapshot: string, signal: AbortSignal): Promise<string[]> {
     const options = sourceOptions(snapshot);
