@@ -30,7 +30,14 @@ uninstall() {
   remove "$UPDATER_LINK"
   remove "$LIBRARY"
   if [ "$purge" = yes ]; then purge_data; else say "Kept: $CONFIG, $STATE and the user $ACCOUNT (--purge removes them)"; fi
+  [ "$purge" = no ] || mention_settings
   say_changes 'Nothing to remove'
+}
+
+# The package stays, because the device's network may depend on its files.
+mention_settings() {
+  [ -d "$root/usr/lib/harmony-fleet-settings" ] || return 0
+  say "Kept: the package harmony-fleet-settings, but not its grants (${root:+chroot $root }apt-get purge harmony-fleet-settings removes it)"
 }
 
 stop_services() {

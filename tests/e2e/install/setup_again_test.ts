@@ -223,6 +223,16 @@ Deno.test("install.sh --uninstall keeps configuration and data, --purge does not
     assert((await world.orders()).includes("userdel fleet-agent"));
   }));
 
+Deno.test("install.sh --uninstall --purge says that a settings package stays, and how to remove it", () =>
+  InstallSandbox.use(async (world) => {
+    const purge = async () => (await world.live(["--uninstall", "--purge"])).out;
+    assertEquals((await purge()).match(/.*settings.*/), null);
+    await Deno.mkdir(world.device("/usr/lib/harmony-fleet-settings"), { recursive: true });
+    const out = await purge();
+    assertStringIncludes(out, "Kept: the package harmony-fleet-settings, but not its grants");
+    assertStringIncludes(out, "apt-get purge harmony-fleet-settings removes it");
+  }));
+
 Deno.test("install.sh installs the script form with the given deno", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
