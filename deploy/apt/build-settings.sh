@@ -10,6 +10,8 @@ USAGE='usage: build-settings.sh SETTINGS-FOLDER REPOSITORY-FOLDER'
 # Podman 5 needs these packages, but Debian only recommends them. The alternative spares older systems, which lack passt.
 DEBIAN_13_DEPENDS='passt | base-files (<< 12.4), nftables'
 CERTIFICATES=usr/local/share/ca-certificates
+SUPPORT_FILE=etc/harmony-fleet/support.json
+SUPPORT_PORTS_MAX=32
 CONTROL_FIELDS='Package|Architecture|Version|Maintainer|Description|(Pre-)?Depends|Recommends|Suggests|Enhances|Breaks|Conflicts'
 CONTROL_FIELDS="$CONTROL_FIELDS|Replaces|Provides|Section|Priority|Essential|Protected|Homepage|Bugs|Origin|Source|Multi-Arch"
 CONTROL_FIELDS="$CONTROL_FIELDS|Installed-Size|Built-Using|Tag|X[A-Z]*-.*"
@@ -30,14 +32,19 @@ lines_of() {
 
 words_of() { lines_of "$1" | awk '{ for (i = 1; i <= NF && $i !~ /^#/; i++) print $i }' | tr -d "\"'"; }
 
+# Whether an editor has left the file as a backup, a swap file or a lock.
+is_backup() {
+  case ${1##*/} in *~ | '#'*'#' | '.#'* | .*.sw[a-p] | .*.kate-swp | *.bak | *.save | *.save.[0-9]) ;; *) return 1 ;; esac
+}
+
 # A file under a mistyped name would silently have no effect.
 check_folder() {
   [ -f "$folder/control" ] || die "cannot read $folder/control; start from a copy of examples/settings"
   for path in "$folder"/*; do
     case ${path##*/} in
       control | grants | debian-13-devices | files) [ -r "$path" ] || die "cannot read $path" ;;
-      *.md | *~) ;;
-      *) die "cannot use $path: the folder may hold only control, grants, debian-13-devices, files and *.md" ;;
+      *.md) ;;
+      *) is_backup "$path" || die "cannot use $path: the folder may hold only control, grants, debian-13-devices, files and *.md" ;;
     esac
   done
 }
@@ -48,11 +55,24 @@ copy_files() {
   [ ! -e "$folder/files/DEBIAN" ] || die "cannot use $folder/files/DEBIAN: the build writes that folder itself"
   [ ! -e "$folder/files/etc/$NAME" ] || die "cannot use $folder/files/etc/$NAME: devices keep their saved files there"
   cp -RP -- "$folder/files/." "$tree"
+  drop_backups
   make_links
   set_modes
   check_certificates
   check_text_files
   check_apt_files
+  check_support_file
+  check_sudoers
+}
+
+# Some programs read every file in a folder, so a backup would keep an old setting in effect.
+drop_backups() {
+  find "$tree" ! -type d -printf '%P\n' | while IFS= read -r name; do
+    is_backup "$name" || continue
+    # An application's own data may have such a name.
+    case $name in *.bak | *.save) warn "warning: $folder/files/$name is left out, because it looks like a backup" ;; esac
+    rm -f -- "$tree/$name"
+  done
 }
 
 # Prints the mode without which a file's program ignores the file, if there is such a mode.
@@ -62,6 +82,8 @@ required_mode() {
     etc/sudoers | etc/sudoers.d/*) echo 440 ;;
     # The file belongs to root, and sshd opens it as the user.
     */.ssh/authorized_keys | */.ssh/authorized_keys2) echo 644 ;;
+    # The agent does not run as root.
+    "$SUPPORT_FILE") echo 644 ;;
   esac
 }
 
@@ -122,6 +144,42 @@ check_apt_files() {
     die "apt cannot read $folder/files: $(printf '%s' "$problem" | sed -n "s,$tree/,,g; s/^E: //p" | head -n 1)"
 }
 
+# The agent allows nothing if it cannot use the whole file; see agent/support/permissions_file.ts.
+check_support_file() {
+  [ -f "$tree/$SUPPORT_FILE" ] || return 0
+  # shellcheck disable=SC2119 # The argument is optional.
+  members=$(json_members <"$tree/$SUPPORT_FILE") ||
+    die "cannot use $folder/files/$SUPPORT_FILE: it is not a JSON object; look for a comment, a quote or a comma"
+  problem=$(printf '%s\n' "$members" | awk -F '\t' -v max="$SUPPORT_PORTS_MAX" '
+    function refuse(problem) { print problem; exit }
+    function are_ports(list, ports, count, i) {
+      if (list !~ /^\[([1-9][0-9]*(, )?)*\]$/) return 0
+      count = split(substr(list, 2, length(list) - 2), ports, ", ")
+      for (i = 1; i <= count; i++) if (ports[i] + 0 > 65535) return 0
+      return count <= max
+    }
+    !NF { next }
+    seen[$1]++ { refuse($1 " appears twice") }
+    $1 !~ /^(exec|ports|[$]schema)$/ { refuse("it has the field " $1 ", but may have only exec and ports") }
+    $1 == "exec" && $2 !~ /^(true|false)$/ { refuse("exec must be true or false") }
+    $1 == "ports" && !are_ports($2) { refuse("ports must be a list of at most " max " numbers from 1 to 65535") }')
+  [ -z "$problem" ] || die "cannot use $folder/files/$SUPPORT_FILE: $problem"
+}
+
+# sudo skips a line that it cannot read, so a mistake would silently give nobody the right.
+check_sudoers() {
+  visudo=$(PATH=$PATH:/usr/sbin:/sbin command -v visudo) || return 0
+  for path in "$tree/etc/sudoers" "$tree"/etc/sudoers.d/*; do
+    name=${path#"$tree/"}
+    case $name in etc/sudoers.d/*[.~]*) continue ;; esac
+    [ -f "$path" ] || continue
+    # visudo would read included files from this machine.
+    sed -E 's/^[[:blank:]]*[@#]include(dir)?[[:blank:]].*//' "$path" >"$work/sudoers"
+    problem=$(cd "$work" && "$visudo" -c -f sudoers 2>&1) ||
+      die "cannot use $folder/files/$name: $(printf '%s\n' "$problem" | sed 's/^\(visudo: \)\{0,1\}sudoers:/line /; q')"
+  done
+}
+
 # install.sh refuses to run during a system upgrade, so the package carries the installer's functions.
 add_library() {
   mkdir -p "$tree/DEBIAN" "$library"
@@ -165,12 +223,11 @@ add_control() {
   printf 'Package: %s\nArchitecture: all\n' "$NAME" >"$control"
   lines_of control >>"$control"
   check_fields
-  # An empty field is dropped, so that more packages can be put in front of those that are there.
-  sed -Ezi 's/\nDepends:[[:blank:]]*\n([^[:blank:]]|$)/\n\1/I' "$control"
   # Devices install only a higher version, and the time always rises.
   grep -qi '^Version:' "$control" || date -u '+Version: %Y%m%d.%H%M%S' >>"$control"
-  [ ! -d "$tree/$CERTIFICATES" ] || add_dependencies ca-certificates
-  [ ! -s "$library/debian-13-devices" ] || add_dependencies "$DEBIAN_13_DEPENDS"
+  [ ! -s "$library/debian-13-devices" ] || echo "Depends: $DEBIAN_13_DEPENDS" >>"$control"
+  [ ! -d "$tree/$CERTIFICATES" ] || echo 'Depends: ca-certificates' >>"$control"
+  merge_dependencies
 }
 
 # dpkg accepts any field, so a mistyped "Depends" would silently install nothing.
@@ -180,12 +237,19 @@ check_fields() {
   done
 }
 
-add_dependencies() {
-  if grep -qi '^Depends:' "$control"; then
-    sed -i "s/^Depends:/& $1,/I" "$control"
-  else
-    echo "Depends: $1" >>"$control"
-  fi
+# Joins all dependencies in one field, Pre-Depends. dpkg then configures those packages first, so that their own files
+# exist when the guard saves the originals.
+merge_dependencies() {
+  awk '
+    /^[^ \t]/ { is_dependency = tolower($0) ~ /^(pre-)?depends:/; if (is_dependency) sub(/^[^:]*:/, ",") }
+    is_dependency { list = list $0; next }
+    { print }
+    END {
+      gsub(/[ \t]*,[ \t,]*/, ", ", list)
+      gsub(/^, |, $/, "", list)
+      if (list != "") print "Pre-Depends: " list
+    }' "$control" >"$work/control"
+  mv -- "$work/control" "$control"
 }
 
 check_version() {
@@ -200,7 +264,7 @@ check_version() {
 pack() {
   # Ubuntu's default is zstd, which Debian 11 cannot unpack.
   problem=$(dpkg-deb --root-owner-group -Zxz --build "$tree" "$work/package.deb" 2>&1) ||
-    die "cannot pack $folder: $(printf '%s' "$problem" | sed "s,$tree/DEBIAN/,,g" | tr -s '\n ' ' ')"
+    die "cannot pack $folder: $(printf '%s' "$problem" | sed "s,$tree/DEBIAN/,,g; s/'Pre-Depends'/'Depends'/" | tr -s '\n ' ' ')"
   version=$(dpkg-deb --field "$work/package.deb" Version)
   check_version
   package=$repository/${NAME}_${version}_all.deb
@@ -214,6 +278,8 @@ case ${1:-} in -h | --help) echo "$USAGE" && exit 0 ;; esac
 command -v dpkg-deb >/dev/null || die 'dpkg-deb is missing; install the package dpkg'
 folder=${1%/} repository=${2%/}
 here=$(dirname -- "$(readlink -f -- "$0")")
+# shellcheck source=deploy/installer/json.sh
+. "$here/../installer/json.sh"
 work=$(mktemp -d)
 trap 'rm -rf -- "$work"' EXIT
 tree=$work/tree

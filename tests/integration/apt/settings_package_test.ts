@@ -1,7 +1,9 @@
 /** Builds the example of a settings package, and installs it with the real dpkg into a temporary folder. */
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { readPermissions } from "../../../agent/support/permissions_file.ts";
+import { findProgram } from "../../../testing/find_program.ts";
 import { runProgram } from "../../../testing/run_program.ts";
-import { CONFIG, DEBIAN_12, PIN, SOURCES, test } from "./workspace.ts";
+import { CONFIG, DEBIAN_12, PIN, SOURCES, test, withWorkspace } from "./workspace.ts";
 
 const HOST_FILE = "etc/systemd/journald.conf.d/50-fleet-settings.conf";
 
@@ -9,7 +11,7 @@ test("the example as shipped brings its file and its package, and leaves grants 
   space.write({ [`device/${HOST_FILE}`]: "by hand", [`${CONFIG}/allowed-devices`]: "/dev/snd\n" });
   assertEquals((await space.install()).match(/.*failed.*/), null);
   assertEquals(space.read(`device/${HOST_FILE}`), space.read(`settings/files/${HOST_FILE}`));
-  assertMatch(space.read("device/var/lib/dpkg/status"), /^Depends: usbutils$/m);
+  assertMatch(space.read("device/var/lib/dpkg/status"), /^Pre-Depends: usbutils$/m);
   assertEquals([space.read(SOURCES), space.read(`${CONFIG}/allowed-devices`)], [DEBIAN_12, "/dev/snd\n"]);
   assertEquals([PIN, `${CONFIG}/support.json`, "device/etc/sysctl.d"].filter((path) => space.has(path)), []);
 });
@@ -28,11 +30,12 @@ test("files get the modes that their programs need, and the build warns of a mod
     "etc/sudoers.d/support": [0o644, "440"],
     "home/admin/.ssh/authorized_keys": [0o600, "644"],
     "usr/local/bin/tool": [0o775, "755"],
+    "etc/harmony-fleet/support.json": [0o600, "644"],
     "etc/plain.conf": [0o664, "644"],
     "etc/wireguard/wg0.conf": [0o600, "600"],
   } as const;
   for (const [path, [mode]] of Object.entries(modes)) {
-    space.write({ [`settings/files/${path}`]: "text" });
+    space.write({ [`settings/files/${path}`]: path.endsWith(".json") ? "{}" : "# text\n" });
     await Deno.chmod(`${space.folder}/settings/files/${path}`, mode);
   }
   const { err, out } = await space.build();
@@ -46,7 +49,7 @@ test("the list of CAs is rebuilt when a certificate comes or goes, and the build
   const rebuilds = () => space.takeCalls().filter((call) => call.endsWith("device update-ca-certificates")).length;
   space.write({ [certificate]: "-----BEGIN CERTIFICATE-----\n" });
   await space.install();
-  assertMatch(space.read("device/var/lib/dpkg/status"), /^Depends: ca-certificates, usbutils$/m);
+  assertMatch(space.read("device/var/lib/dpkg/status"), /^Pre-Depends: usbutils, ca-certificates$/m);
   assertEquals(rebuilds(), 1);
   space.remove(certificate);
   for (const expected of [1, 0]) {
@@ -127,7 +130,7 @@ test("a listed device gets Debian 13's suites in both formats, and keeps its URL
   assertEquals(await runProgram("stat", ["-c", "%a", `${space.folder}/${SOURCES}`]), "600\n");
   assertEquals(space.read(`${SOURCES}.d/debian.sources`), stanza("trixie"));
   for (const [path, text] of Object.entries(kept)) assertEquals(space.read(path), text);
-  assertMatch(space.read("device/var/lib/dpkg/status"), /^Depends: passt .*, nftables, usbutils$/m);
+  assertMatch(space.read("device/var/lib/dpkg/status"), /^Pre-Depends: usbutils, passt .*, nftables$/m);
   assertMatch(space.read(PIN), /^Package: exim4\* /m);
 });
 
@@ -212,4 +215,84 @@ test("the build refuses a version that is not higher than every published one", 
   }
   space.write({ "settings/control": "Version: 10" });
   assertEquals((await space.build()).code, 0);
+});
+
+test("the build joins all dependencies in Pre-Depends, however the team has written them", async (space) => {
+  const fields = {
+    "Pre-Depends: a (>= 1)\ndepends: b | c,\n d,\nReplaces: e": "a (>= 1), b | c, d",
+    "Depends:\n\ta\nPre-Depends:": "a",
+    "Depends:": "",
+  };
+  for (const [written, expected] of Object.entries(fields)) {
+    space.write({ "settings/control": `Maintainer: t\n${written}\nDescription: t\n more` });
+    const args = ["--show", "--showformat=${Pre-Depends};${Depends}", await space.publish()];
+    assertEquals(await runProgram("dpkg-deb", args, { cwd: space.folder }), `${expected};`);
+  }
+});
+
+test("the build refuses exactly those support.json that the agent cannot use", async (space) => {
+  const ports = (count: number) => JSON.stringify({ ports: Array.from({ length: count }, (_, index) => index + 1) });
+  const problems = {
+    "{}": "",
+    '{ "$schema": "s", "exec": false, "ports": [1, 65535] }': "",
+    '{"ports":[]}': "",
+    [ports(32)]: "",
+    [ports(33)]: "ports must be a list of at most 32 numbers from 1 to 65535",
+    '{ "ports": [0] }': "ports must be",
+    '{ "ports": [65536] }': "ports must be",
+    '{ "ports": ["22"] }': "ports must be",
+    '{ "ports": 22 }': "ports must be",
+    '{ "exec": "true" }': "exec must be true or false",
+    '{ "exec": true, "exec": false }': "exec appears twice",
+    '{ "port": [22] }': "it has the field port, but may have only exec and ports",
+    '{ "exec": true, }': "it is not a JSON object",
+    "// why\n{}": "it is not a JSON object",
+    "": "it is not a JSON object",
+  };
+  for (const [text, problem] of Object.entries(problems)) {
+    space.write({ "settings/files/etc/harmony-fleet/support.json": text });
+    const isUsable = (await readPermissions(`${space.folder}/settings/files`)).problem === undefined;
+    const { code, err } = await space.build();
+    assertEquals([code === 0, isUsable], [problem === "", problem === ""], text);
+    if (isUsable) space.remove("apt");
+    else assertStringIncludes(err, `cannot use settings/files/etc/harmony-fleet/support.json: ${problem}`);
+  }
+});
+
+const lacksVisudo = findProgram("visudo") === null || findProgram("dpkg") === null;
+
+Deno.test(
+  `the build refuses sudoers that sudo cannot read${lacksVisudo ? " (skipped: needs visudo and dpkg)" : ""}`,
+  { ignore: lacksVisudo },
+  () =>
+    withWorkspace(async (space) => {
+      space.write({
+        "settings/files/etc/sudoers": "Cmnd_Alias LOGS = /usr/bin/journalctl\n@include /etc/only-on-devices\n",
+        "settings/files/etc/sudoers.d/support": "# Support\nsupport ALL = NOPASSWD: LOGS\n",
+      });
+      await space.publish();
+      space.write({ "settings/files/etc/sudoers.d/support": "# Support\nsupport ALL NOPASSWD: LOGS\n" });
+      const { code, err } = await space.build();
+      assertMatch(err, /^build-settings.sh: cannot use settings\/files\/etc\/sudoers.d\/support: line 2\b.*error\n$/);
+      assertEquals(code, 1);
+    }),
+);
+
+test("the build leaves out editors' backups, and warns where the name could be meant", async (space) => {
+  const backups = ["site.conf~", "#site.conf#", ".site.conf.swp", "site.conf.save", "site.conf.bak"];
+  for (const name of backups) space.write({ [`settings/files/etc/site/${name}`]: "old\r\n" });
+  space.write({
+    "settings/files/etc/site/site.conf": "",
+    "settings/files/etc/site/.hidden": "",
+    "settings/#grants#": "",
+  });
+  Deno.symlinkSync("admin@laptop.1", `${space.folder}/settings/files/etc/site/.#site.conf`);
+  const { err, out } = await space.build();
+  assertEquals(
+    err.match(/\S+(?= is left out)/g)?.sort(),
+    ["bak", "save"].map((end) => `settings/files/etc/site/site.conf.${end}`),
+  );
+  await space.dpkg("--install", out.trim());
+  const installed = Array.from(Deno.readDirSync(`${space.folder}/device/etc/site`), ({ name }) => name);
+  assertEquals(installed.sort(), [".hidden", "site.conf"]);
 });

@@ -11,7 +11,7 @@ import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { findProgram } from "../../../testing/find_program.ts";
-import { type ProgramResult, tryProgram } from "../../../testing/run_program.ts";
+import { type ProgramResult, runProgram, tryProgram } from "../../../testing/run_program.ts";
 import type { GuardRecord } from "../../../updater/system_upgrade/guard_record.ts";
 import { packageGuard } from "../../../updater/system_upgrade/package_guard.ts";
 import { upgradeUnit } from "../../../contracts/updater/ledger.ts";
@@ -26,7 +26,7 @@ export const DEBIAN_12 = "deb http://mirror.example/debian bookworm main\n";
 export const NEVER = 1e9;
 
 const FAKE = `${REPOSITORY_ROOT}/tests/integration/apt/fakes/system.sh`;
-const FAKED = ["systemctl", "systemd-notify", "apt-get", "sleep", "date", "chroot", "mount", "touch"];
+const FAKED = ["systemctl", "systemd-notify", "apt-get", "sleep", "date", "chroot", "mount", "mountpoint", "touch"];
 
 /** What happens in one boot. Times are uptimes, in seconds. */
 export interface Boot {
@@ -46,6 +46,10 @@ export interface Boot {
   readonly isDiskFull?: boolean;
   /** Whether the root file system is read-only when the guard starts. */
   readonly isReadOnly?: boolean;
+  /** The state of `/boot`. A broken one is not mounted, and cannot be. */
+  readonly bootMount?: "writable" | "read-only" | "unmounted" | "broken";
+  /** Whether `/boot` has the space for a new initramfs or menu. */
+  readonly canRebuild?: boolean;
 }
 
 const HEALTHY: Required<Boot> = {
@@ -59,6 +63,8 @@ const HEALTHY: Required<Boot> = {
   offS: 0,
   isDiskFull: false,
   isReadOnly: false,
+  bootMount: "writable",
+  canRebuild: true,
 };
 
 /** How the guard's work in a boot has ended. */
@@ -68,6 +74,8 @@ export type BootEnd = "runs on" | "reboots" | "loses power";
 export class Workspace {
   /** The time of the latest boot, in seconds since the epoch. */
   bootedAtS = 1_800_000_000;
+  /** The source tree whose script builds the settings. */
+  source: string = REPOSITORY_ROOT;
 
   constructor(readonly folder: string) {}
 
@@ -130,7 +138,7 @@ export class Workspace {
   }
 
   build(): Promise<ProgramResult> {
-    return tryProgram(`${REPOSITORY_ROOT}/deploy/apt/build-settings.sh`, ["settings", "apt"], { cwd: this.folder });
+    return tryProgram(`${this.source}/deploy/apt/build-settings.sh`, ["settings", "apt"], { cwd: this.folder });
   }
 
   /** Builds the next version, which counts from 1, and returns the package's path. */
@@ -143,6 +151,17 @@ export class Workspace {
     return built.out.trim();
   }
 
+  /** Builds a package without maintainer scripts, like one of Debian's, and returns its path. */
+  async packPlain(name: string, files: Readonly<Record<string, string>>, fields = ""): Promise<string> {
+    const control = `Package: ${name}\nVersion: 0\nArchitecture: all\nMaintainer: t\nDescription: t\n${fields}`;
+    for (const [path, text] of Object.entries({ ...files, "DEBIAN/control": control })) {
+      this.write({ [`${name}/${path}`]: text });
+    }
+    await runProgram("chmod", ["-R", "go=rX", name], { cwd: this.folder });
+    await runProgram("dpkg-deb", ["--build", name], { cwd: this.folder });
+    return `${name}.deb`;
+  }
+
   /** Builds the package, installs it by hand, and returns dpkg's error output. */
   async install(): Promise<string> {
     const { code, err } = await this.dpkg("--install", await this.publish());
@@ -152,7 +171,7 @@ export class Workspace {
 
   dpkg(...args: readonly string[]): Promise<ProgramResult> {
     const force = "--force-not-root,script-chrootless,depends,bad-path,confold,unsafe-io";
-    return this.#run("dpkg", `--root=${this.folder}/device`, "--log=/dev/null", force, ...args);
+    return this.run("dpkg", `--root=${this.folder}/device`, "--log=/dev/null", force, ...args);
   }
 
   /** Runs dpkg as a new task does. */
@@ -171,7 +190,7 @@ export class Workspace {
 
   /** Does what the updater does for an undecided version, in a new task. */
   retryInTask(): Promise<ProgramResult> {
-    return this.#run("sh", `${GUARD}/guard.sh`, "retry", crypto.randomUUID());
+    return this.run("sh", `${GUARD}/guard.sh`, "retry", crypto.randomUUID());
   }
 
   /** Begins a new boot, without running anything. */
@@ -195,14 +214,14 @@ export class Workspace {
 
   async startService(): Promise<BootEnd> {
     if (!this.has(SERVICE_LINK)) return "runs on";
-    const { code, err } = await this.#run("sh", `${GUARD}/guard.sh`, "watch");
+    const { code, err } = await this.run("sh", `${GUARD}/guard.sh`, "watch");
     if (code === 128 + 9) return "loses power";
     assertEquals(code, 0, err);
     return this.read("calls").includes(" reboot\n") ? "reboots" : "runs on";
   }
 
   /** Runs a program in a process group of its own, which a power cut kills. */
-  #run(...words: readonly string[]): Promise<ProgramResult> {
+  run(...words: readonly string[]): Promise<ProgramResult> {
     const { folder } = this;
     const env = {
       PATH: `${folder}/bin:${Deno.env.get("PATH")}`,
@@ -218,26 +237,29 @@ const ignore = findProgram("dpkg") === null;
 
 /** Declares a test on a Debian 12 device that is subscribed to the fleet's repository. */
 export function test(title: string, fn: (space: Workspace) => Promise<void>): void {
-  Deno.test(ignore ? `${title} (skipped: needs dpkg)` : title, { ignore }, async () => {
-    const space = new Workspace(await Deno.makeTempDir({ prefix: "fleet settings " }));
-    try {
-      cpSync(`${REPOSITORY_ROOT}/examples/settings`, `${space.folder}/settings`, { recursive: true });
-      space.write({
-        [`${CONFIG}/agent.json`]: '{ "deviceId": "till-1" }',
-        [SOURCES]: DEBIAN_12,
-        [`${SOURCES}.d/harmony-fleet.sources`]: "Types: deb\nURIs: http://apt.example/\nSuites: /\n",
-        "device/etc/os-release": "VERSION_CODENAME=bookworm\n",
-        "device/run/utmp": "",
-        "device/var/lib/dpkg/status": "",
-        "tmp/.keep": "",
-      });
-      space.fake(...FAKED.map((name) => `bin/${name}`), "device/usr/local/sbin/fleet-updater");
-      // The lab cuts the power of a real disk. Here, syncing would only make the tests slow.
-      await Deno.symlink("/bin/true", `${space.folder}/bin/sync`);
-      space.powerOn();
-      await fn(space);
-    } finally {
-      await Deno.remove(space.folder, { recursive: true });
-    }
-  });
+  Deno.test(ignore ? `${title} (skipped: needs dpkg)` : title, { ignore }, () => withWorkspace(fn));
+}
+
+/** Runs the function with a new workspace, for a test that {@link test} cannot declare. */
+export async function withWorkspace(fn: (space: Workspace) => Promise<void>): Promise<void> {
+  const space = new Workspace(await Deno.makeTempDir({ prefix: "fleet settings " }));
+  try {
+    cpSync(`${REPOSITORY_ROOT}/examples/settings`, `${space.folder}/settings`, { recursive: true });
+    space.write({
+      [`${CONFIG}/agent.json`]: '{ "deviceId": "till-1" }',
+      [SOURCES]: DEBIAN_12,
+      [`${SOURCES}.d/harmony-fleet.sources`]: "Types: deb\nURIs: http://apt.example/\nSuites: /\n",
+      "device/etc/os-release": "VERSION_CODENAME=bookworm\n",
+      "device/run/utmp": "",
+      "device/var/lib/dpkg/status": "",
+      "tmp/.keep": "",
+    });
+    space.fake(...FAKED.map((name) => `bin/${name}`), "device/usr/local/sbin/fleet-updater");
+    // The lab cuts the power of a real disk. Here, syncing would only make the tests slow.
+    await Deno.symlink("/bin/true", `${space.folder}/bin/sync`);
+    space.powerOn();
+    await fn(space);
+  } finally {
+    await Deno.remove(space.folder, { recursive: true });
+  }
 }

@@ -5,11 +5,23 @@
 
 # shellcheck source=/dev/null
 . "$WORKSPACE/boot"
-read -r uptime <"$WORKSPACE/device/proc/uptime"
+device=$WORKSPACE/device
+read -r uptime <"$device/proc/uptime"
 
 note() { echo "$uptime $*" >>"$WORKSPACE/calls"; }
 # The test has given the guard, or dpkg, a process group of its own.
 cut_power() { kill -KILL 0; }
+
+# build BOOT-FILE FOLDER...: writes the text of the folders' files into the boot file. The word "typo" is an error.
+build() {
+  boot_file=$1
+  shift
+  [ "$bootMount" = writable ] || exit 1
+  text=$(cd "$device" && find "$@" -type f -exec cat {} + 2>/dev/null)
+  case $text in *typo*) printf 'Sourcing file\nsite.cfg: 1: Syntax error\nSee the manual.\n' >&2 && exit 2 ;; esac
+  [ "$canRebuild" = true ] || { echo 'No space left on device' >&2 && exit 1; }
+  printf '%s' "$text" >"$boot_file.new" && /bin/mv "$boot_file.new" "$boot_file"
+}
 
 case ${0##*/} in
   systemctl)
@@ -22,15 +34,20 @@ case ${0##*/} in
     esac
     ;;
   apt-get)
+    case $* in
+      # These only read the device's files.
+      *--print-uris* | indextargets*) exec /usr/bin/apt-get "$@" ;;
+      download*) note "apt-get $*" && exec /bin/cp "$WORKSPACE/mirror/$3.deb" . ;;
+    esac
     note apt-get
     [ "$uptime" -ge "$repositoryS" ] || { echo 'E: Failed to fetch http://user:secret@apt.example/InRelease' && exit 100; }
     for config; do :; done
-    : >"${config%/*}/lists/apt.example_Packages"
+    cat "$WORKSPACE/mirror/Packages" >"${config%/*}/lists/apt.example_Packages" 2>/dev/null || :
     ;;
   fleet-updater) [ "$uptime" -ge "$updaterIdleS" ] || exit 4 ;;
   sleep)
     [ $((uptime + stepS)) -lt "$powerOffS" ] || cut_power
-    echo $((uptime + stepS)) >"$WORKSPACE/device/proc/uptime"
+    echo $((uptime + stepS)) >"$device/proc/uptime"
     ;;
   date) if [ "$1" = -d ]; then exec /bin/date "$@"; else echo $((bootedAtS + uptime)); fi ;;
   mv)
@@ -43,6 +60,23 @@ case ${0##*/} in
     [ "$isDiskFull" = false ] || case $* in *' -- '*/record' '*) ;; *) exit 1 ;; esac
     exec /bin/cp "$@"
     ;;
-  touch) [ "$isReadOnly" = false ] && exec /bin/touch "$@" ;;
+  touch)
+    [ "$isReadOnly" = false ] || exit 1
+    [ "$2" != "$device/boot" ] || [ "$bootMount" != read-only ] || exit 1
+    exec /bin/touch "$@"
+    ;;
+  mountpoint) [ "$bootMount" = writable ] || [ "$bootMount" = read-only ] ;;
+  mount)
+    note mount "$@"
+    [ "$bootMount" != broken ] || { echo 'mount: /boot: unknown filesystem type' >&2 && exit 32; }
+    echo bootMount=writable >>"$WORKSPACE/boot"
+    ;;
+  chroot)
+    note chroot "$@"
+    case $2 in
+      update-grub) build "$device$4" etc/default/grub.d ;;
+      update-initramfs) build "$device/boot/initrd.img-1" etc/modprobe.d etc/systemd/network etc/udev/rules.d ;;
+    esac
+    ;;
   *) note "${0##*/}" "$@" ;;
 esac
