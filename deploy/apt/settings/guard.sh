@@ -44,6 +44,10 @@ here=${0%/*}
 . "$here/guard/originals.sh"
 # shellcheck source=guard/file_sets.sh
 . "$here/guard/file_sets.sh"
+# shellcheck source=guard/boot_files.sh
+. "$here/guard/boot_files.sh"
+# shellcheck source=guard/next_task.sh
+. "$here/guard/next_task.sh"
 # shellcheck source=guard/system.sh
 . "$here/guard/system.sh"
 
@@ -85,6 +89,7 @@ before_unpack() {
   begin_record "$PACKAGE_VERSION" "$unpacking_task"
   if [ -n "$unpacking_task" ]; then fire TaskUnpacks; else fire RootUnpacks; fi
   save_originals
+  save_boot_inputs "$root$(index_of originals)"
 }
 
 # dpkg has put back the files of the version before, so that version's verdict must return too.
@@ -93,6 +98,7 @@ after_aborted_unpack() {
   return_own_folders
   restore_set aborted
   discard_set aborted
+  forget_unchanged_inputs
 }
 
 after_unpack() {
@@ -103,16 +109,34 @@ after_unpack() {
   case $state in
     accepted)
       configure_settings
+      rebuild_boot_files || :
       tidy
       ;;
     unpacking)
       save_new_files
       configure_settings
-      fire Configured
+      if prepare_boot; then fire Configured; else undo_before_boot; fi
       ;;
     # A boot has come between dpkg's two steps. The guard has configured the version itself, and may have undone it since.
     *) ;;
   esac
+}
+
+# Fails, and sets $cause, if the new files cannot take effect. An older updater installs its patches in the same run of
+# dpkg, and the programs that rebuild may be among the unfinished ones. The next boot then rebuilds.
+prepare_boot() {
+  forget_unchanged_inputs
+  if [ -z "$(unfinished_packages)" ]; then rebuild_for_new_files; else may_rebuild; fi
+}
+
+# The task may install a kernel next. Its scripts would put the new files into effect, or fail over them as the guard has.
+undo_before_boot() {
+  is_suspect=no
+  fire Failed
+  switch_to_good
+  undone_at=$(date +%s)
+  # If the good files cannot be built either, the device is at fault.
+  if rebuild_boot_files; then fire UndoneBeforeBoot; else fire Switched; fi
 }
 
 # after_replacement VERSION: a package without a guard has not told the record that it replaces this one.
@@ -128,12 +152,14 @@ before_removal() {
   lock_and_read
   : >"$root$SHIPPED"
   save_originals
+  save_boot_inputs "$root$(index_of originals)"
 }
 
 after_removal() {
   [ -d "$root$GUARD" ] || return 0
   lock_and_read
   return_originals
+  rebuild_boot_files || :
   disable_service
   delete_file "$root$UNITS/$SERVICE"
   rm -rf -- "$root${GUARD:?}"
@@ -143,6 +169,7 @@ after_removal() {
 retry() {
   lock_and_read
   [ "$(column_of_state VERDICT)" = undecided ] || return 0
+  ! is_package_held || return 0
   if ! has_set new; then
     cause="$cause; no copy was left for another try"
     fire TaskFindsNoCopy
@@ -152,7 +179,10 @@ retry() {
   task=$1 boots=0 tries=0
   fire TaskRetries
   switch_to_new
+  forget_unchanged_inputs
   fire Configured
+  # If this fails, or the updater ends it, the next boot rebuilds.
+  rebuild_for_new_files || :
 }
 
 work=$(mktemp -d)

@@ -6,13 +6,7 @@ import { DEBIAN_12, GUARD, SERVICE_LINK, SOURCES, test, type Workspace } from ".
 /** Installs a package without maintainer scripts, like the settings of 0.3.0 or a package of Debian's. */
 async function installPlain(space: Workspace, name: string, files: Record<string, string>): Promise<void> {
   const replaces = name === "firewall" ? "" : "Replaces: firewall\n";
-  const control = `Package: ${name}\nVersion: 0\nArchitecture: all\nMaintainer: t\nDescription: t\n${replaces}`;
-  for (const [path, text] of Object.entries({ ...files, "DEBIAN/control": control })) {
-    space.write({ [`${name}/${path}`]: text });
-  }
-  await runProgram("chmod", ["-R", "go=rX", name], { cwd: space.folder });
-  await runProgram("dpkg-deb", ["--build", name], { cwd: space.folder });
-  const { code, err } = await space.dpkg("--install", `${name}.deb`);
+  const { code, err } = await space.dpkg("--install", await space.packPlain(name, files, replaces));
   assertEquals(code, 0, err);
 }
 
@@ -144,3 +138,46 @@ test("a package without a guard ends the verdict on the version that it replaces
   await installPlain(space, "harmony-fleet-settings", { "etc/motd": "of 0.3.0" });
   assertEquals([await space.boot({ isEmergency: true }), space.state], ["runs on", "accepted"]);
 });
+
+test("a package's configuration file that root has deleted does not return with the end of the settings' file", async (space) => {
+  await installPlain(space, "firewall", { "etc/firewall.conf": "shipped", "DEBIAN/conffiles": "/etc/firewall.conf\n" });
+  space.remove("device/etc/firewall.conf");
+  space.write({ "settings/control": "Maintainer: t\nDescription: t\nReplaces: firewall" });
+  ship(space, "of the team", "etc/firewall.conf");
+  await space.install();
+  space.remove("settings/files");
+  await space.install();
+  assert(!space.has("device/etc/firewall.conf"));
+});
+
+const MIRRORS = {
+  "has the installed version": ["firewall=0", "shipped"],
+  "has only a newer version": ["firewall", "shipped"],
+  "lacks the package": ["other", "of the team"],
+} as const;
+for (const [title, [request, expected]] of Object.entries(MIRRORS)) {
+  test(`a package that came after the settings' files keeps such files when the mirror ${title}`, async (space) => {
+    const paths = ["etc/firewall.conf", "usr/share/firewall/rules", "etc/by-ucf.conf", "etc/added.conf"];
+    space.write({ "settings/control": "Maintainer: t\nDescription: t\nReplaces: firewall" });
+    ship(space, "of the team", ...paths);
+    await space.install();
+    await installPlain(space, "firewall", {
+      "etc/firewall.conf": "shipped",
+      "usr/share/firewall/rules": "shipped",
+      "usr/share/doc/firewall/copyright": "",
+      "DEBIAN/conffiles": "/etc/firewall.conf\n",
+      "DEBIAN/md5sums": `${"0".repeat(32)}  usr/share/firewall/rules\n`,
+    });
+    // An upgrade of the package must not hide that it has never had its files.
+    await space.dpkg("--install", "firewall.deb");
+    space.write({
+      "device/var/lib/ucf/registry": "firewall \t /etc/by-ucf.conf\n",
+      "device/etc/by-ucf.conf.ucf-dist": "from ucf",
+      "mirror/Packages": "",
+    });
+    Deno.renameSync(`${space.folder}/firewall.deb`, `${space.folder}/mirror/${request}.deb`);
+    space.remove("settings/files");
+    await space.install();
+    assertEquals(onDevice(space, paths), [expected, expected, "from ucf", null]);
+  });
+}

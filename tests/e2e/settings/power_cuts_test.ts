@@ -104,3 +104,22 @@ test("after a power cut between dpkg's own renames, the good files return until 
   await bootUntilUp(space, false);
   assertEquals([space.state, filesOf(space)], ["accepted", NEW]);
 });
+
+test("a power cut at any step of an install or a rollback ends with a menu of the good files", async (space) => {
+  const menu = "device/boot/grub/grub.cfg";
+  space.remove("settings/files");
+  space.fake("device/usr/sbin/update-grub", "bin/mv");
+  space.write({
+    [menu]: "good",
+    "device/etc/default/grub.d/site.cfg": "good",
+    "settings/files/etc/default/grub.d/site.cfg": "bad",
+  });
+  const path = await space.publish();
+  const boot = () => space.boot({ isEmergency: space.read(menu) === "bad" });
+  const recover = async () => {
+    for (let boots = 0; await boot() !== "runs on"; boots++) assert(boots < 5, "the device keeps rebooting");
+    assertEquals([space.read(menu), space.read("device/etc/default/grub.d/site.cfg")], ["good", "good"]);
+  };
+  await cutAtEachRename(space, () => space.dpkgInTask("--install", path), recover);
+  await cutAtEachRename(space, boot, recover);
+});

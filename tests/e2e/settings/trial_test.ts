@@ -238,6 +238,19 @@ test("an offline device tries the new settings after a day, and then weekly at a
   await assertBoot(space, {}, "runs on: accepted, new");
 });
 
+test("neither a task nor an offline device puts back a version that root holds", async (space) => {
+  await installNetwork(space);
+  await space.boot(OFFLINE);
+  await space.run(
+    "sh",
+    "-c",
+    "echo harmony-fleet-settings hold | dpkg --root=device --force-not-root --set-selections",
+  );
+  await assertBoot(space, { ...OFFLINE, stepS: DAY_S, powerOffS: 3 * DAY_S }, "loses power: offline, own");
+  await space.retryInTask();
+  assertEquals([space.state, space.read(NETWORK)], ["offline", "own"]);
+});
+
 test("a clock that jumps ahead after each rollback causes no reboot loop", async (space) => {
   // The device has no hardware clock, and learns the date only under the old settings.
   const withDate: Boot = { ...OFFLINE, offS: 365 * DAY_S };

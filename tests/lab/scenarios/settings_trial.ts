@@ -175,6 +175,22 @@ async function fstab(shop: Shop): Promise<void> {
   await shop.assertStops(/SettingsRejected: .* the boot ended in emergency mode/);
 }
 
+/** The settings name a vendor's source that the canary has already, but with the key under another path. */
+async function clashingSource(shop: Shop): Promise<void> {
+  const { device } = shop.lab;
+  const ownSource = "/etc/apt/sources.list.d/vendor.sources";
+  // The fleet's repository stands in for the vendor's, under another spelling of its URL.
+  const url = `${/^URIs: (\S+?)\/?$/m.exec(await device.sh(`cat ${FLEET_SOURCE}`))?.[1]}/./`;
+  await device.write(ownSource, `Types: deb\nURIs: ${url}\nSuites: /\nSigned-By: ${FLEET_KEY}\n`);
+  await shop.publish("bad", {
+    "etc/apt/keyrings/vendor.asc": await device.sh(`cat ${FLEET_KEY}`),
+    "etc/apt/sources.list.d/vendor.list": `deb [signed-by=/etc/apt/keyrings/vendor.asc] ${url} /\n`,
+    [SHORT_TRIAL]: shortTrial(60),
+  });
+  await shop.assertStops(/SettingsRejected: .* the next task could not start: Conflicting values .* Signed-By/);
+  await device.sh(`apt-get update --error-on=any; rm ${ownSource}; sync -f /etc`);
+}
+
 async function outage(shop: Shop): Promise<void> {
   const { device, fleet: { server } } = shop.lab;
   await shop.publish("good");
@@ -244,6 +260,7 @@ const PARTS = {
   address: wrongAddress,
   firewall,
   fstab,
+  source: clashingSource,
   outage,
   dependency: mistypedDependency,
   "power-cuts": powerCuts,
@@ -272,7 +289,8 @@ async function addSecondDevice(lab: LabFleet, { fleetctl }: PackageLab, second: 
 
 export const SETTINGS_TRIAL: Scenario = {
   name: "settings-trial",
-  title: "a canary undoes a wrong address, firewall and fstab, and survives an outage and a power cut in each state",
+  title:
+    "a canary undoes a wrong address, firewall, fstab and source, and survives an outage and a power cut in each state",
   options: { setupOptions: "--podman", startTimeoutSec: 90 },
   tools: [...REPOSITORY_TOOLS, ...STACK_TOOLS, "apt-ftparchive"],
   run: (lab, note) =>

@@ -16,8 +16,8 @@ OFFLINE_POLL_SECONDS=30
 
 # Runs at each boot until the version has a verdict and the device is online.
 watch() {
-  is_read_only=no
-  touch -- "$root$GUARD" 2>/dev/null || { is_read_only=yes && remount_writable; }
+  is_read_only=no is_boot_released=no
+  is_writable "$GUARD" || { is_read_only=yes && remount_writable "$GUARD"; }
   lock_and_read
   # systemd also starts the service after a crash, and in the very boot in which dpkg has enabled it.
   is_booting=no
@@ -62,9 +62,23 @@ check_new() {
   if [ "$boots" -gt "$BOOTS_MAX" ]; then
     cause="$BOOTS_MAX boots in a row ended before the trial did" is_suspect=no
     fire Failed
+  elif has_set initramfs || has_set grub; then
+    complete_boot_files
   elif unlocked run_agent_check && unlocked run_apt_check; then
     cause=''
     fire Passed
+  else
+    is_suspect=yes
+    fire Failed
+  fi
+}
+
+# The task has left the rebuild to this boot, so the new files are not in effect yet.
+complete_boot_files() {
+  await_early_boot
+  if rebuild_for_new_files; then
+    boots=0
+    fire Rebuilt
   else
     is_suspect=yes
     fire Failed
@@ -88,14 +102,23 @@ has_boot_ended() { is_agent_ready || is_in_emergency_mode; }
 
 run_apt_check() {
   let_boot_continue
-  has_copy good "$APT_SOURCE" || return 0
   check_end=$((started + TRIAL_SECONDS))
+  # A disk may be mounted late, and a hook may need the network.
+  if ! retry_until "$check_end" "$APT_POLL_SECONDS" try_task_start; then
+    cause="the next task could not start: $(first_line <"$work/obstacle")"
+    return 1
+  fi
+  has_copy good "$APT_SOURCE" || return 0
   : >"$work/apt-error"
-  ! retry_until "$check_end" "$APT_POLL_SECONDS" try_repository || return 0
-  error=$(cat "$work/apt-error")
-  cause="apt did not reach the fleet's repository${error:+: $error}"
-  return 1
+  if ! retry_until "$check_end" "$APT_POLL_SECONDS" try_repository; then
+    error=$(cat "$work/apt-error")
+    cause="apt did not reach the fleet's repository${error:+: $error}"
+    return 1
+  fi
+  ! are_settings_pinned_out || { cause="a pin would keep apt from installing later settings" && return 1; }
 }
+
+try_task_start() { can_start_task >"$work/obstacle"; }
 
 # The last try is usually cut off by the deadline, so the error comes from an earlier one.
 try_repository() {
@@ -116,6 +139,7 @@ restore_good() {
   await_early_boot
   switch_to_good
   undone_at=$(date +%s)
+  rebuild_boot_files || warn 'the next boot rebuilds the boot files'
   fire Switched
 }
 
@@ -123,10 +147,13 @@ apply_new() {
   await_early_boot
   attempt switch_to_new
   boots=0
-  if [ "$attempt_code" = 0 ]; then
+  if [ "$attempt_code" != 0 ]; then
+    cause='they could not be put in place, as on a full disk' is_suspect=no
+    fire Failed
+  elif rebuild_for_new_files; then
     fire Switched
   else
-    cause='they could not be put in place, as on a full disk' is_suspect=no
+    is_suspect=yes
     fire Failed
   fi
 }
@@ -140,13 +167,22 @@ reboot_device() {
 check_agent() {
   # The guard has caused this boot. If a weekly try could start in it, a clock that jumps ahead would cause a reboot loop.
   is_booting=no
-  if [ "$is_suspect" = no ]; then
+  if has_rebuilt_late; then
+    fire Rebuilt
+  elif [ "$is_suspect" = no ] || has_stale_boot_file; then
     fire NothingToCompare
   elif unlocked keeping_cause run_agent_check; then
     fire AgentReady
   else
     fire Failed
   fi
+}
+
+# Makes up for a rebuild that failed during the rollback. Only the next boot then runs wholly on the good files.
+has_rebuilt_late() {
+  has_stale_boot_file || return 1
+  await_early_boot
+  rebuild_boot_files
 }
 
 check_apt() {
@@ -167,6 +203,10 @@ keeping_cause() { ("$@"); }
 
 await_nats() {
   await_early_boot
+  if [ "$is_booting" = yes ] && has_rebuilt_late; then
+    fire Rebuilt
+    return 0
+  fi
   # The clock was ahead at the rollback.
   if [ "$undone_at" -gt "$(date +%s)" ]; then
     undone_at=$(date +%s)
@@ -188,7 +228,7 @@ await_nats_or_first_try() {
 }
 
 # is_try_due SECONDS: whether the new files have been undone for so long, and may be tried now.
-is_try_due() { has_set new && [ "$(date +%s)" -ge "$((undone_at + $1))" ] && ! is_on_hold; }
+is_try_due() { has_set new && [ "$(date +%s)" -ge "$((undone_at + $1))" ] && ! is_on_hold && ! is_package_held; }
 
 begin_own_try() {
   unlocked await_idle
@@ -214,5 +254,6 @@ tidy() {
   discard_set good
   [ "$state" = undecided ] || discard_set new
   never_fail forget_returned_originals
+  note_stale_boot_files
   disable_service
 }

@@ -8,6 +8,17 @@ is_file() { [ -L "$1" ] || [ -f "$1" ]; }
 is_folder() { [ -d "$1" ] && [ ! -L "$1" ]; }
 lines_in() { [ ! -e "$1" ] || cat -- "$1"; }
 
+# is_same_file A B: whether both are missing, are the same link, or have the same content and executable bit.
+is_same_file() {
+  if [ -L "$1" ] || [ -L "$2" ]; then
+    [ "$(readlink -- "$1")" = "$(readlink -- "$2")" ]
+  elif [ -f "$1" ] && [ -f "$2" ]; then
+    cmp -s -- "$1" "$2" && [ "$(stat -c %A -- "$1" | cut -c 4)" = "$(stat -c %A -- "$2" | cut -c 4)" ]
+  else
+    [ ! -f "$1" ] && [ ! -f "$2" ]
+  fi
+}
+
 index_of() { echo "$GUARD/$1/paths"; }
 paths_of() { lines_in "$root$(index_of "$1")"; }
 has_copy() { is_file "$root$GUARD/$1/files$2"; }

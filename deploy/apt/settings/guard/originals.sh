@@ -6,6 +6,8 @@
 LOST_ORIGINALS=$GUARD/originals/lost
 # The device needs these files, although no package lists them.
 VITAL_FILES='/etc/hosts /etc/hostname /etc/fstab /etc/localtime /etc/resolv.conf /etc/ssh/sshd_config'
+# How long the download of a package may take. The package holds up a task meanwhile.
+DOWNLOAD_SECONDS=300
 
 # Gives a file one name on a system where /lib is a link to /usr/lib.
 canonical_paths() {
@@ -56,12 +58,69 @@ keep_needed_files() {
   done <"$work/needed"
 }
 
+# Prints a line "PATH<tab>PACKAGE" for each file that a package would have, had the settings not been there first.
+claimed_files() {
+  # dpkg has no checksum of a configuration file that it has never installed. One that root has deleted has a checksum.
+  # shellcheck disable=SC2016 # dpkg's own variables
+  query_dpkg --show --showformat='${db:Status-Status} ${binary:Package}\n${Conffiles}\n' | awk '
+    /^[^ ]/ { is_present = $1 != "config-files"; package = $2 }
+    is_present && sub(/ newconffile( obsolete)?$/, "") { print substr($0, 2) "\t" package }'
+  # shellcheck disable=SC2016 # awk's variables
+  find "$DPKG_DATABASE/info" -name '*.md5sums' ! -name "$NAME.md5sums" -exec awk '
+    FNR == 1 { package = FILENAME; gsub(/^.*\/|\.md5sums$/, "", package) }
+    { print "/" substr($0, 35) "\t" package }' {} +
+  lines_in "$root/var/lib/ucf/registry" | awk '{ print $2 "\t" $1 }'
+}
+
+# A file counts as added if it was in the settings before its package was configured, as with the Depends of 0.4.0. When
+# it leaves the settings, the package's own file becomes its original. Failing that, the file stays.
+recover_packaged_files() {
+  paths_of originals | without "$root$SHIPPED" | while IFS= read -r path; do
+    has_copy originals "$path" || printf '%s\n' "$path"
+  done >"$work/leaving"
+  [ -s "$work/leaving" ] || return 0
+  claimed_files | canonical_paths | awk -F '\t' 'NR == FNR { leaving[$0]; next } $1 in leaving' "$work/leaving" - >"$work/claimed"
+  while IFS=$(printf '\t') read -r path package; do
+    own_file=$(packaged_file "$package" "$path")
+    ! is_file "$own_file" || put_file_like "$own_file" "$root$GUARD/originals/files$path"
+  done <"$work/claimed"
+}
+
+# packaged_file PACKAGE PATH: prints where the best replacement for the package's own file is.
+packaged_file() {
+  # ucf, which installs sshd_config, leaves the package's file beside one that is in its way. dpkg discards it.
+  if is_file "$root$2.ucf-dist"; then
+    printf '%s\n' "$root$2.ucf-dist"
+    return 0
+  fi
+  archive=$work/archives/$1
+  [ -d "$archive" ] || download_package "$1" "$archive" >&2 || warn "cannot download $1 for its own $2"
+  # The second name is for a package that still has its files in /lib.
+  for member in "$2" "${2#/usr}"; do
+    dpkg-deb --fsys-tarfile "$archive"/*.deb 2>/dev/null | tar -xp -C "$archive" -- ".$member" 2>/dev/null || continue
+    printf '%s\n' "$archive$member"
+    return 0
+  done
+  printf '%s\n' "$root$2"
+}
+
+# download_package PACKAGE FOLDER: a mirror drops the installed version once it has a newer one, which then has to do.
+download_package() (
+  mkdir -p -- "$2" && cd -- "$2" || exit
+  # shellcheck disable=SC2016 # dpkg's own variable
+  for request in "$1=$(query_dpkg --show --showformat='${Version}' "$1")" "$1"; do
+    ! timeout "$DOWNLOAD_SECONDS" apt-get download -qq "$request" </dev/null 9<&- || exit 0
+  done
+  exit 1
+)
+
 # Saves the device's own files among those that are about to be overwritten or deleted.
 save_originals() {
   save_own_folders
   files_known_to_dpkg | cat - "$root$SHIPPED" >"$work/endangered"
   save_files originals "$work/endangered"
   keep_needed_files
+  recover_packaged_files
 }
 
 # With the last of the package's files in a folder, dpkg deletes that folder if it is empty, and a link to a folder in any

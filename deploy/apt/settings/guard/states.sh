@@ -14,19 +14,23 @@ any          -      -          -               TaskUnpacks       unpacking
                                                RootUnpacks       accepted
 accepted     good   accepted   tidy
 unpacking    mixed  installed  -               Configured        armed
+                                               Failed            restoring
                                                Booted            interrupted
 interrupted  mixed  pending    inspect_unpack  UnpackWasWhole    applying
                                                UnpackWasCut      restoring
 armed        new    installed  -               Booted            trial
 trial        new    pending    check_new       Passed            accepted
                                                Failed            failed
+                                               Rebuilt           applied
                                                Booted            trial
 failed       new    pending    save_new        Saved             restoring
 restoring    mixed  pending    restore_good    Switched          restored
+                                               UndoneBeforeBoot  rejected
 restored     good   pending    reboot_device   Booted            comparing
 comparing    good   pending    check_agent     AgentReady        reconnected
                                                Failed            offline
                                                NothingToCompare  offline
+                                               Rebuilt           restored
                                                Booted            offline
 reconnected  good   pending    check_apt       PassedQuickly     rejected
                                                PassedLateAgain   rejected
@@ -36,6 +40,7 @@ reconnected  good   pending    check_apt       PassedQuickly     rejected
 offline      good   undecided  await_nats      NatsReached       undecided
                                                TryIsDue          applying
                                                TryIsUnsafe       offline
+                                               Rebuilt           restored
                                                TaskRetries       applying
                                                TaskFindsNoCopy   rejected
                                                Booted            offline

@@ -61,6 +61,7 @@ save_new_files() {
 
 # Does what dpkg does when it installs the package, from the saved files.
 switch_to_new() {
+  save_boot_inputs "$root$(index_of originals)"
   restore_set new
   configure_settings
 }
@@ -73,6 +74,7 @@ switch_to_good() {
   never_fail keep_emptied_keys
   never_fail keep_debian_13
   never_fail return_own_folders
+  never_fail save_boot_inputs "$root$(index_of good)"
   restore_set good
 }
 

@@ -15,6 +15,9 @@ UPDATER_SECONDS=1800
 # The updater ignores a hold that ends later than this, because a wrong clock must have set it.
 HOLD_MAX_SECONDS=$((2 * 90 * 86400))
 
+# Makes another program's output fit into the record.
+first_line() { head -n 1 | tr -c '\n -~' '?' | cut -c 1-160; }
+
 # An image has no boot id.
 boot_id() { lines_in "$root/proc/sys/kernel/random/boot_id"; }
 uptime_seconds() { cut -d . -f 1 "$root/proc/uptime"; }
@@ -60,14 +63,29 @@ EOF
 disable_service() { delete_file "$root$SERVICE_LINK"; }
 
 let_boot_continue() {
-  [ "${is_boot_released:-no}" = yes ] || systemd-notify --ready || :
+  [ "$is_boot_released" = yes ] || systemd-notify --ready || :
   is_boot_released=yes
 }
 
+# extend_start_timeout SECONDS: keeps systemd from killing the service while it holds up the boot for a slow command.
+extend_start_timeout() {
+  [ "${is_boot_released:-yes}" = yes ] || systemd-notify "EXTEND_TIMEOUT_USEC=$((($1 + 300) * 1000000))" || :
+}
+
+is_writable() { touch -- "$root$1" 2>/dev/null; }
+lacks_mount() { grep -Eqs "^[^#[:space:]]+[[:space:]]+$1[[:space:]]" "$root/etc/fstab" && ! mountpoint -q "$root$1"; }
+
 # The two paths keep mount from looking the file system up in fstab, which may be the cause.
 remount_writable() {
-  mount_point=$(stat -c %m -- "$root$GUARD")
+  mount_point=$(stat -c %m -- "$root$1")
   mount -o remount,rw none "$mount_point"
+}
+
+# The settings that are being undone may have left a folder unmounted or read-only.
+mount_for_writing() {
+  [ -d "$root$1" ] || return 0
+  ! lacks_mount "$1" || mount "$root$1" || return
+  is_writable "$1" || remount_writable "$1"
 }
 
 # retry_until UPTIME PAUSE COMMAND...: repeats the command until it succeeds. Fails once that uptime has passed.
@@ -105,6 +123,12 @@ is_dpkg_idle() {
   }' "$DPKG_DATABASE/lock" "$DPKG_DATABASE/lock-frontend" || [ $? != 3 ]
 }
 
+# Prints the other packages that dpkg has begun to install, and has not configured.
+unfinished_packages() {
+  # shellcheck disable=SC2016 # dpkg's own variables
+  query_dpkg --show --showformat='${db:Status-Status} ${Package}\n' | awk -v own="$NAME" '/^(half-|unpacked)/ && $2 != own { print $2 }'
+}
+
 # An updater that keeps trying to restore an agent has another exit code. It may be waiting for the good settings.
 is_updater_idle() {
   [ "$(property fleet-updater.service ActiveState)" = active ] || return 0
@@ -117,7 +141,7 @@ await_idle() {
 }
 
 # Until the agent is ready, its status begins with its step in brackets; see contracts/devices/readiness.ts.
-agent_status() { property "$AGENT" StatusText | tr -c '\n -~' '?' | cut -c 1-160; }
+agent_status() { property "$AGENT" StatusText | first_line; }
 
 # An agent that waits to join the fleet is active, but not ready.
 is_agent_ready() {
@@ -162,7 +186,13 @@ EOF
 }
 
 # The first error names the URL, which may hold a password.
-apt_error() { sed -n 's,//[^/ ]*@,//,g; s/^E: //p' "$work/apt-output" | head -n 1 | tr -c '\n -~' '?' | cut -c 1-160; }
+apt_error() { sed -n 's,//[^/ ]*@,//,g; s/^E: //p' "$work/apt-output" | first_line; }
+
+# Whether root has exempted the device from the settings, with apt-mark hold.
+is_package_held() {
+  # shellcheck disable=SC2016 # dpkg's own variable
+  [ "$(query_dpkg --show --showformat='${db:Status-Want}' "$NAME")" = hold ]
+}
 
 is_on_hold() {
   members=$(lines_in "$root$HOLD_FILE" | json_members) || return 1
