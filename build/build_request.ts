@@ -24,7 +24,7 @@ An agent and an updater that are compiled for this machine must become READY aga
 
   PROGRAM          ${Object.keys(PROGRAMS).join(", ")}; default: all of them
   --version V      the version that is compiled in; default: the one in deno.json
-  --arch LIST      architectures to compile for; default: ${ARCHITECTURES.join(",")}
+  --arch LIST      architectures to compile for, and to ship a nats-server for; default: ${ARCHITECTURES.join(",")}
   --format LIST    build types; default: ${FORMS.join(",")}
   --out DIR        the release folder, replaced whole; default: dist/release
   --runtime FILE   a deno to put into the release for script builds; may be repeated, once per architecture;

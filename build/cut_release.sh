@@ -22,12 +22,13 @@ for arch in x86_64 aarch64; do
   [[ -x dist/release/bin/$arch/fleet-agent ]] || refuse "the programs for $arch were not compiled"
 done
 ! grep -qF '"not-run"' dist/release/release.json || refuse "some programs were not run; install their emulator"
-ROOT=$PWD
+ROOT=$PWD BIN=$PWD/.tools/bin
 # shellcheck source=build/tools/nats_server.sh
 source build/tools/nats_server.sh
-shipped=$(nats_version_of "dist/release/runtime/$(uname -m)/nats-server")
-[[ $shipped == "$NATS_PINNED_VERSION" ]] ||
-  refuse "its nats-server is ${shipped:-missing}, and not the pinned $NATS_PINNED_VERSION; install a current Go, and unset HARMONY_NATS_SERVER"
+for arch in x86_64 aarch64; do
+  cmp -s "dist/release/runtime/$arch/nats-server" "$(release_server "$arch")" ||
+    refuse "it lacks nats-server $NATS_PINNED_VERSION for $arch, as Go $NATS_GO_VERSION builds it; install that Go, and unset HARMONY_NATS_SERVER"
+done
 ./dev image
 
 rm -rf dist/assets

@@ -38,6 +38,7 @@ async function releaseTools(request: BuildRequest, signal: AbortSignal): Promise
       cacheDir: join(REPOSITORY_ROOT, ".tools", "compile-dir"),
     },
     emulators,
+    crossServerPath: environment("HARMONY_CROSS_NATS_SERVER"),
     write,
     warn: complain,
     signal,

@@ -8,7 +8,7 @@ import { cpSync, existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { type Architecture, ARCHITECTURES } from "../contracts/core/formats.ts";
 import { ARTIFACT_MAX_BYTES } from "../contracts/core/limits.ts";
-import { PINNED_SERVER_VERSION, unpatchedWarning } from "../fleetctl/nats/server_versions.ts";
+import { isPatched, PINNED_SERVER_VERSION } from "../fleetctl/nats/server_versions.ts";
 import { digestFile } from "../lib/durable/sha256_stream.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { BLOCK_INDEX_SUFFIX, encodeBlockIndex } from "../lib/fetch/block_index.ts";
@@ -36,6 +36,8 @@ import { sourcePaths } from "./source_tree.ts";
 /** The one file that every release folder holds. */
 const MARK = "release.json";
 const MIB = 1024 * 1024;
+/** Go 1.21 is the first that can download the Go of `build/tools/nats_server.sh`. */
+const GO_ADVICE = "install Go 1.21 or newer and run ./dev build again";
 
 /** The manual and all that it links to, as the npm package has them. */
 export const MANUAL: readonly string[] = npmPackage.files.filter((path) => !path.startsWith("dist/"));
@@ -57,6 +59,8 @@ export interface ReleaseTools {
   readonly compiler: Compiler;
   /** For the architectures that are not this machine's. */
   readonly emulators: ReadonlyMap<Architecture, Emulator>;
+  /** The pinned nats-server for the architecture that is not this machine's, if `./dev` has built it. */
+  readonly crossServerPath?: string | undefined;
   readonly write: WriteLine;
   readonly warn: WriteLine;
   readonly signal: AbortSignal;
@@ -90,7 +94,7 @@ export async function buildRelease(request: BuildRequest, tools: ReleaseTools): 
     }
     await tryCompiledPrograms(request, tools, folder);
     await copyRuntimes(request, tools, folder);
-    if (request.programs.includes("fleet-operator")) await copyNatsServer(tools, folder);
+    if (request.programs.includes("fleet-operator")) await copyNatsServers(request.architectures, tools, folder);
     await copySupport(folder);
     await addManual(request, folder);
     if (request.deb) await buildPackages(request, tools, folder);
@@ -219,31 +223,49 @@ async function copyRuntimes({ runtimePaths }: BuildRequest, { write }: ReleaseTo
   for (const [arch, source] of sources) await copyProgram(source, folder, join("runtime", arch, "deno"), write);
 }
 
-export async function copyNatsServer(
-  { warn, write }: Pick<ReleaseTools, "warn" | "write">,
+/**
+ * Copies this machine's nats-server, and the one for the other architecture if the release is built for that.
+ * Warns of each architecture that gets none.
+ */
+export async function copyNatsServers(
+  architectures: readonly Architecture[],
+  { crossServerPath, warn, write }: Pick<ReleaseTools, "crossServerPath" | "warn" | "write">,
   folder: string,
 ): Promise<void> {
-  const source = await findShippedServer();
+  const sources = new Map<Architecture, string>();
+  if (crossServerPath !== undefined) {
+    const arch = await elfArchitecture(crossServerPath);
+    if (architectures.includes(arch)) sources.set(arch, crossServerPath);
+  }
+  const shipped = await findShippedServer();
   // A version manager's shim or another wrapper script would not work on a server.
-  const arch = await elfArchitecture(source).catch(() => null);
-  if (arch === null) return write(`nats-server is left out: ${source} is not a binary; set HARMONY_NATS_SERVER to one`);
-  const path = join("runtime", arch, "nats-server");
-  // A server for another architecture does not run here, and only the user can have chosen it.
-  const version = arch === Deno.build.arch ? await natsServerVersion(source) : undefined;
-  await copyProgram(source, folder, path, (line) => write(version ? `${line} (version ${version})` : line));
-  await Deno.writeTextFile(join(folder, `${path}.LICENSE`), await natsServerLicense());
-  if (version === undefined) return;
-  const warning = shippedServerWarning(version);
-  if (warning !== undefined) warn(warning);
+  const shippedArch = await elfArchitecture(shipped).catch(() => null);
+  if (shippedArch === null) write(`${shipped} is left out: it is not a binary; set HARMONY_NATS_SERVER to one`);
+  else sources.set(shippedArch, shipped);
+
+  for (const [arch, source] of sources) {
+    const path = join("runtime", arch, "nats-server");
+    // A server for another architecture does not run here.
+    const version = arch === Deno.build.arch ? await natsServerVersion(source) : undefined;
+    await copyProgram(source, folder, path, (line) => write(version ? `${line} (version ${version})` : line));
+    await Deno.writeTextFile(join(folder, `${path}.LICENSE`), await natsServerLicense());
+    const warning = version === undefined ? undefined : shippedServerWarning(version);
+    if (warning !== undefined) warn(warning);
+  }
+  for (const arch of architectures.filter((name) => !sources.has(name))) {
+    warn(
+      `warning: the release has no nats-server for ${arch}; ${GO_ADVICE}, ` +
+        `or install nats-server ${PINNED_SERVER_VERSION} or newer on such a server`,
+    );
+  }
 }
 
 /** Says how to get the pinned nats-server, if the release has another version. */
 export function shippedServerWarning(version: string): string | undefined {
   if (version === PINNED_SERVER_VERSION) return undefined;
-  const isUnpatched = version === "" || unpatchedWarning(version, false) !== undefined;
+  const isUnpatched = version === "" || !isPatched(version);
   return `warning: the release has ${isUnpatched ? "the unpatched " : ""}nats-server ${version}, ` +
-    `and not the pinned ${PINNED_SERVER_VERSION}; install a current Go and build again, ` +
-    "or set HARMONY_NATS_SERVER to a server of that version";
+    `and not the pinned ${PINNED_SERVER_VERSION}; ${GO_ADVICE}, or set HARMONY_NATS_SERVER to a server of that version`;
 }
 
 async function copyProgram(source: string, folder: string, path: string, write: WriteLine): Promise<void> {

@@ -2,8 +2,10 @@
 #
 #   nats-server          the quickest to get, for the demo and most tests
 #   nats-server-cluster  a newer one from the distribution, if the first is too old for a cluster
-#   nats-server-pinned   the one that a release ships, built with Go
+#   nats-server-pinned   the version that a release ships
 #   nats-server-oldest   2.10 for the conformance suites, if the first is newer
+#   nats-server-VERSION-goVERSION-ARCH
+#                        the very program that a release ships for an architecture
 # shellcheck shell=bash
 
 # The oldest that admits a device with a token.
@@ -12,10 +14,15 @@ NATS_MIN_VERSION=2.10.4
 readonly NATS_CLUSTER_MIN_VERSION=2.11.0
 readonly NATS_OLDEST_TESTED_VERSION=2.10.29
 readonly NATS_GO_MODULE=github.com/nats-io/nats-server/v2
+# The Go that compiles a release's servers. Its TLS and HTTP code is part of the server, so it needs security fixes too.
+# Go 1.21 and newer download this version by themselves.
+readonly NATS_GO_VERSION=1.26.11
+readonly -A GO_ARCHITECTURES=([x86_64]=amd64 [aarch64]=arm64)
 
-nats_constant() { sed -n "s/^export const $1 = \"\(.*\)\";\$/\1/p" "$ROOT/fleetctl/nats/server_versions.ts"; }
+# Prints a constant, or its first item if it is a list.
+nats_constant() { sed -n "s/^export const $1 = \[\{0,1\}\"\([^\"]*\)\".*/\1/p" "$ROOT/fleetctl/nats/server_versions.ts"; }
 NATS_PINNED_VERSION=$(nats_constant PINNED_SERVER_VERSION)
-NATS_PATCHED_VERSION=$(nats_constant OLDEST_PATCHED_VERSION)
+NATS_PATCHED_VERSION=$(nats_constant OLDEST_PATCHED_VERSIONS)
 readonly NATS_PINNED_VERSION NATS_PATCHED_VERSION
 readonly PINNED_SERVER_TRIED=$ROOT/.tools/pinned-server-$NATS_PINNED_VERSION
 
@@ -126,24 +133,31 @@ machine_mirror() {
     sed -nE "s/^'(.*[^/])\/*\/dists\/($1|oldstable|stable|testing|unstable|sid)\/InRelease'.*/\1/p" | head -n 1
 }
 
-# Builds VERSION, by default the pinned one. Go verifies the sources against its checksum database. The program is
-# static, so it runs on a server whatever C library the build machine has.
+# nats_from_go [VERSION [ARCH]]: builds a server, by default the pinned one for this machine. Go verifies the sources
+# against its checksum database. The program is static, so it runs on a server whatever C library the build machine has.
 nats_from_go() {
   has go || return 1
-  local module=$NATS_GO_MODULE@v${1:-$NATS_PINNED_VERSION}
-  say "building $module with go (about a minute)"
+  local module=$NATS_GO_MODULE@v${1:-$NATS_PINNED_VERSION} arch=${2:-$(uname -m)}
+  say "building $module for $arch with go (about a minute)"
   local settings=${GOENV:-${XDG_CONFIG_HOME:-${HOME:-}/.config}/go/env}
-  # go keeps counters in the user's configuration folder: send them to the temporary one, but read the settings there.
-  GOENV=$settings XDG_CONFIG_HOME=$TEMP/config GOBIN=$TEMP/gobin GOPATH=$TEMP/gopath GOMODCACHE=$TEMP/gopath/mod \
-    GOCACHE=$TEMP/gocache GOFLAGS=-modcacherw CGO_ENABLED=0 go install -trimpath -ldflags='-s -w' "$module" >&2 || return 1
-  cp -- "$TEMP/gobin/nats-server" "$TEMP/nats-server"
+  # Go refuses to build for another architecture while GOBIN is set, in the environment or in the user's settings.
+  grep -sv '^GOBIN=' "$settings" >"$TEMP/go.env" || true
+  rm -rf -- "$TEMP/gopath/bin"
+  # Go keeps counters in the user's configuration folder, so it gets a temporary one.
+  GOENV=$TEMP/go.env XDG_CONFIG_HOME=$TEMP/config GOBIN='' GOPATH=$TEMP/gopath GOMODCACHE=$TEMP/gopath/mod \
+    GOCACHE=$TEMP/gocache GOFLAGS=-modcacherw CGO_ENABLED=0 GOOS=linux GOARCH=${GO_ARCHITECTURES[$arch]} \
+    go install -trimpath -ldflags='-s -w' "$module" >&2 || return 1
+  # A program for another architecture is in a subfolder.
+  cp -- "$(find "$TEMP/gopath/bin" -name nats-server)" "$TEMP/nats-server"
 }
 
-# The same with conda-forge's Go, for a machine whose own Go is missing or too old.
+# The same with conda-forge's Go, for a machine whose own Go is missing or too old. Later builds of this run use it too.
 nats_from_conda_go() {
-  has micromamba || return 1
+  has micromamba && [[ ! -x $TEMP/go/bin/go ]] || return 1
   say 'installing go from conda-forge'
-  conda_create "$TEMP/go" go-nocgo && PATH=$TEMP/go/bin:$PATH nats_from_go "$1"
+  conda_create "$TEMP/go" go-nocgo || return 1
+  PATH=$TEMP/go/bin:$PATH
+  nats_from_go "$@"
 }
 
 # Installs a server of NATS_MIN_VERSION or newer as .tools/bin/NAME.
@@ -187,12 +201,43 @@ install_cluster_server() {
   : >"$TOOLS/cluster-server"
 }
 
+# Prints the path of the pinned server for an architecture, as the pinned Go compiles it.
+release_server() { echo "$BIN/nats-server-$NATS_PINNED_VERSION-go$NATS_GO_VERSION-$1"; }
+
+other_architecture() { if [[ $(uname -m) == x86_64 ]]; then echo aarch64; else echo x86_64; fi; }
+
+# Prints the architectures whose server `./dev build` needs for these arguments, one on each line.
+release_architectures() {
+  local words=" $* " arch_option=' --arch[ =]([^ ]+)'
+  [[ $words != *' --help '* ]] || return 0
+  # Only a release with the operator has servers.
+  [[ $words == *' fleet-operator '* || ! $words =~ \ fleet(ctl|-agent|-updater)\  ]] || return 0
+  [[ -n ${HARMONY_NATS_SERVER:-} ]] || uname -m
+  if [[ ! $words =~ $arch_option || ${BASH_REMATCH[1]} == *"$(other_architecture)"* ]]; then other_architecture; fi
+}
+
+# Builds the server of release_server, unless it exists.
+install_release_server() {
+  local arch=$1 server
+  local -x GOTOOLCHAIN=go$NATS_GO_VERSION
+  server=$(release_server "$arch")
+  [[ ! -x $server ]] || return 0
+  if ! nats_from_go "$NATS_PINNED_VERSION" "$arch"; then
+    # conda-forge's Go is a large download, so it has one try.
+    [[ ! -e $PINNED_SERVER_TRIED-$arch ]] || return 1
+    nats_from_conda_go "$NATS_PINNED_VERSION" "$arch" || { : >"$PINNED_SERVER_TRIED-$arch" && return 1; }
+  fi
+  publish "$TEMP/nats-server" "${server##*/}" || return 1
+  [[ $arch != "$(uname -m)" || $(nats_version_of "$BIN/nats-server-pinned") == "$NATS_PINNED_VERSION" ]] ||
+    publish_link "${server##*/}" nats-server-pinned
+}
+
 # Prints the server that a release ships: the user's choice, or else the pinned version, or else the newest one here.
 shipped_server() {
   local program version newest=$BIN/nats-server newest_version=0
   local chosen=${HARMONY_SHIPPED_NATS_SERVER:-${HARMONY_NATS_SERVER:-}}
   [[ -z $chosen ]] || { echo "$chosen" && return; }
-  for program in "$BIN"/nats-server{-pinned,,-cluster}; do
+  for program in "$(release_server "$(uname -m)")" "$BIN"/nats-server{-pinned,,-cluster}; do
     version=$(nats_version_of "$program")
     [[ $version != "$NATS_PINNED_VERSION" ]] || { echo "$program" && return; }
     ! version_at_least "$version" "$newest_version" || newest=$program newest_version=$version
@@ -211,10 +256,11 @@ install_pinned_server() {
     publish_link "$(readlink -f -- "$found")" nats-server-pinned
     return
   fi
+  install_release_server "$(uname -m)" && return
+  # Some module proxies do not serve the pinned Go.
   nats_from_go && publish "$TEMP/nats-server" nats-server-pinned && return
-  # The other ways download much, so they have one try.
+  # The distribution's packages are a large download, so they have one try.
   [[ ! -e $PINNED_SERVER_TRIED ]] || return 0
-  if nats_from_conda_go "$NATS_PINNED_VERSION"; then publish "$TEMP/nats-server" nats-server-pinned; fi
   nats_ok "$(shipped_server)" || fetch_nats_server nats-server-cluster || true
   : >"$PINNED_SERVER_TRIED"
 }

@@ -21,7 +21,11 @@ Deno.test("a release folder matches its manifest and checksums, and is reproduci
     const warning = shippedServerWarning(natsVersion);
     for (const name of ["one", "two"]) {
       const release = join(dir, name);
-      const { code, err, out } = await build(release, ["--format=script", "--version=1.2.3-rc.1"]);
+      const { code, err, out } = await build(release, [
+        "--format=script",
+        `--arch=${Deno.build.arch}`,
+        "--version=1.2.3-rc.1",
+      ]);
       assertEquals([code, err], [0, warning === undefined ? "" : `build: ${warning}\n`]);
       assertStringIncludes(out, `release 1.2.3-rc.1: ${release}`);
       const text = await Deno.readTextFile(join(release, "SHA256SUMS"));

@@ -9,8 +9,9 @@ Deno.test("the install.sh of a built release installs its programs, and they run
     const release = world.path("release");
     // It never answers. A real server might have the default port.
     using silent = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+    const options = ["--format=script", `--arch=${Deno.build.arch}`, "--version=3.2.1"];
     const built = await new Deno.Command(Deno.execPath(), {
-      args: ["run", "--quiet", "--allow-all", BUILD, "--out", release, "--format=script", "--version=3.2.1"],
+      args: ["run", "--quiet", "--allow-all", BUILD, "--out", release, ...options],
       stdin: "null",
     }).output();
     assertEquals(new TextDecoder().decode(built.stderr), "");

@@ -4,7 +4,7 @@ import { FLEET_SIZE_MAX } from "../../../contracts/core/limits.ts";
 import { CERTIFICATE_RENEW_DAYS, CERTIFICATE_VALID_DAYS } from "../../../fleetctl/nats/certificates.ts";
 import { readPlan, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
 import { Folder } from "../../../fleetctl/nats/folder.ts";
-import { OLDEST_PATCHED_VERSION } from "../../../fleetctl/nats/server_versions.ts";
+import { isPatched } from "../../../fleetctl/nats/server_versions.ts";
 import { isOlderVersion } from "../../../lib/bus/nats_core.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
@@ -146,7 +146,8 @@ Deno.test("nats check warns of an unpatched server and of its WebSocket port, an
   const programs = new Set([await findOldestServer() ?? await findShippedServer(), await findShippedServer()]);
   for (const program of programs) {
     const version = await natsServerVersion(program);
-    const isUnpatched = isOlderVersion(version, OLDEST_PATCHED_VERSION);
+    const isUnpatched = !isPatched(version);
+    const isExposed = isOlderVersion(version, "2.14.3");
     for (const ports of [{}, { websocketPort: -1 }]) {
       const start = (options = {}) => startNatsServer({ ...options, program });
       await using plane = await startControlPlane({ ...ports, start });
@@ -154,7 +155,7 @@ Deno.test("nats check warns of an unpatched server and of its WebSocket port, an
       const said = [`${plane.url}: warning: nats-server ${version} is unpatched`, "WebSocket port"];
       assertEquals(
         [code, ...said.map((text) => err.includes(text))],
-        [0, isUnpatched, isUnpatched && "websocketPort" in ports],
+        [0, isUnpatched, isExposed && "websocketPort" in ports],
       );
       const warnings = err.match(/is unpatched.*; see docs\/guides\/upgrading\.md#upgrade-nats-server$/gm) ?? [];
       assertEquals(warnings.length, isUnpatched ? 1 : 0, err);
