@@ -22,9 +22,17 @@ BACKUP_STAMP=$STATE/last-backup
 # Exists while --restore is unfinished, and allows the next run to set aside what this run has restored. It is
 # empty unless the keys are still being copied.
 RESTORE_MARK=$STATE/restoring
+# The configuration with which NATS restores a backup, and the drop-in that selects it. The configuration exists for as
+# long as NATS may run without syncing each write. Both files are in /run, so no reboot leaves syncing off.
+UNSYNCED_CONFIG=/run/harmony-control-restore.conf
+UNSYNCED_DROP_IN=/run/systemd/system/fleet-nats.service.d/zz-restore.conf
+# What to install if the release has no server for this machine. This version and all later ones are patched.
+ADVISED_NATS=2.15.3
 
 control_install() {
   check_systemd
+  # A run that was killed during a restore has left syncing off, whether or not this run is refused below.
+  if may_start; then resume_syncing || die "$(sync_failure)"; fi
   # The folder with the keys and the remembered options. A restore reads a copy until it has checked everything.
   keys=$root$CONFIG
   [ -z "$restore_from" ] || open_backup
@@ -45,6 +53,8 @@ control_install() {
   [ "$(printf '%s' "$init_options" | grep -cx -e --host)" -le 1 ] ||
     usage_error '--control-plane sets up one machine; for a cluster, use fleetctl nats init'
   check_websocket_port
+  # A configuration that is about to change is checked only once it is written.
+  grep -q nats-1/ "$work/init" || check_nats_config
   back_up_before_upgrade
   put_directory "$CONFIG" 755 root:root
   put_directory "$STATE" 755 root:root
@@ -54,6 +64,7 @@ control_install() {
   # Said now in case a later step fails, because fleetctl recognises a restored folder only once.
   sed -n '/ is up to date$/d; /^fleetctl: restart the services /d; s/^fleetctl: /Note: /p' "$work/output" |
     while IFS= read -r init_line; do say "$init_line"; done
+  [ "$dry" = yes ] || check_nats_config
   put_control_programs
   choose_services
   for service in $services; do put_service "$service"; done
@@ -199,8 +210,6 @@ set_start_at_boot() {
 # start_services NAMES: restarts only those whose files have changed since their last start, because restarting NATS
 # disconnects every device.
 start_services() {
-  "$root$NATS_SERVER" -t --config "$root$CONFIG/nats-1/nats.conf" >"$work/output" 2>&1 ||
-    die "nats-server rejects its configuration, so nothing was restarted: $(first_output_line)"
   reload
   for service in $1; do
     if [ "$service" = fleet-nats ]; then set -- "$root$NATS_SERVER"; else set -- "$root$LIBRARY/fleet-operator" "$root$DENO"; fi
@@ -259,7 +268,8 @@ wait_for_control_plane() {
 }
 
 # as_admin ARGUMENTS: runs fleetctl with the first administrator's login, and saves what it prints in $work/output.
-as_admin() { env -i "$root$FLEETCTL" --config "$(admin_config)" "$@" </dev/null >"$work/output" 2>&1; }
+as_admin() { admin_fleetctl "$@" >"$work/output" 2>&1; }
+admin_fleetctl() { env -i "$root$FLEETCTL" --config "$(admin_config)" "$@" </dev/null; }
 
 admin_config() {
   set -- "$root$CONFIG"/admins/*/fleetctl.json
@@ -308,7 +318,7 @@ choose_nats() {
 # Picks the newer of the release's server and the one in PATH.
 choose_first_nats() {
   nats_binary=$(command -v nats-server) || in_release "$release_nats_path" ||
-    die "cannot find nats-server in PATH, and the release has none for $arch: install version 2.10.4 or newer, or name it with --nats-binary FILE"
+    die "cannot find nats-server in PATH, and the release has none for $arch: install version $ADVISED_NATS or newer, which has the security fixes, or name it with --nats-binary FILE"
   in_release "$release_nats_path" || return 0
   stage_release_nats
   is_older "$release_nats" "$(nats_version_of "$nats_binary")" || nats_path=$release_nats_path nats_binary=$staged
@@ -327,6 +337,16 @@ nats_version_of() {
 
 # is_older VERSION OTHER. An empty version is older than any other.
 is_older() { ! printf '%s\n' "$2" "$1" | sort -V -C; }
+
+# Lets the chosen server test the configuration. Otherwise a server that rejects it would fail at the next start of NATS.
+check_nats_config() {
+  # The server opens its certificate, which is not at the configured path under --root, or before a restore.
+  configured=\"$CONFIG/ actual=\"$keys/ awk '
+    at = index($0, ENVIRON["configured"]) { $0 = substr($0, 1, at - 1) ENVIRON["actual"] substr($0, at + length(ENVIRON["configured"])) }
+    { print }' "$keys/nats-1/nats.conf" >"$work/nats.conf"
+  (cd -- "$work" && "$nats_binary" -t --config nats.conf) </dev/null >"$work/output" 2>&1 ||
+    die "nats-server $nats_version rejects the configuration in $CONFIG/nats-1, so no program was replaced or restarted: $(first_output_line)"
+}
 
 # A newer server may change the data so that the older one cannot read it, or restore a later backup. Other replacements
 # need no backup, so that going back works while NATS is down.
@@ -560,9 +580,9 @@ restore_data() {
   # --replace would be dangerous: the name may still lead to the old server.
   [ ! -e "$root$STATE/nats-1/jetstream" ] || set_data_aside
   say 'Note: the services do not start at boot until this installer has finished'
-  start_services fleet-nats
+  start_unsynced_nats
   wait_until nats_answers
-  if ! with_progress 'restoring the data' as_admin nats restore "$restore_from"; then
+  if ! restore_archives; then
     ! has_foreign_buckets ||
       die 'cannot restore: an operator on another machine has connected to this server; stop all operators, callouts and dashboards (on Kubernetes, scale them to 0), and run this again'
     die "$(init_failure)"
@@ -570,8 +590,55 @@ restore_data() {
   cp -- "$work/output" "$work/restored"
   # Devices with a password may have connected already. They report their state when NATS starts again.
   systemctl stop fleet-nats.service
+  undo=:
+  resume_syncing || die "$(sync_failure)"
   for service in $services; do set_start_at_boot enable "$service"; done
   rm -f -- "$root$RESTORE_MARK"
+  flush "$root$STATE"
+}
+
+# With `sync_interval: always`, nats-server 2.15 syncs each restored entry, which takes very long on a slow disk.
+start_unsynced_nats() {
+  undo=resume_syncing
+  (umask 077 && sed '/"sync_interval":/s/"always"/"2m"/' "$root$CONFIG/nats-1/nats.conf" >"$root$UNSYNCED_CONFIG")
+  own root:fleet-nats "$root$UNSYNCED_CONFIG"
+  chmod 640 "$root$UNSYNCED_CONFIG"
+  put_parent "${UNSYNCED_DROP_IN%/*}"
+  printf '[Service]\nExecStart=\nExecStart=%s --config %s\n' "$NATS_SERVER" "$UNSYNCED_CONFIG" >"$root$UNSYNCED_DROP_IN"
+  mark reload
+  start_services fleet-nats
+  # If this script is killed and someone finishes the restore by hand, any restart of NATS must turn syncing on.
+  remove_unsynced_drop_in
+}
+
+remove_unsynced_drop_in() { rm -f -- "$root$UNSYNCED_DROP_IN" && systemctl daemon-reload; }
+
+# Undoes start_unsynced_nats, and writes to the disk what NATS has stored meanwhile. A stopped NATS stays stopped.
+resume_syncing() {
+  [ -e "$root$UNSYNCED_CONFIG" ] || return 0
+  changed 'sync the restored data, and let NATS sync each write again'
+  remove_unsynced_drop_in >"$work/output" 2>&1 || return 1
+  is_stopped fleet-nats.service || systemctl restart fleet-nats.service || :
+  with_progress 'syncing the data' sync_data && rm -f -- "$root$UNSYNCED_CONFIG"
+}
+
+# The data folder may be a disk of its own.
+sync_data() { [ ! -d "$root$STATE/nats-1" ] || sync -f "$root$STATE/nats-1" >"$work/output" 2>&1; }
+sync_failure() { printf 'cannot sync the restored data; fix the cause, and run this again: %s' "$(first_output_line)"; }
+
+# Runs `fleetctl nats restore`, and shows its progress lines, which end with the elapsed time. Its other lines are saved
+# in $work/output.
+restore_archives() {
+  : >"$work/output"
+  rm -f -- "$work/restore-done"
+  { ! admin_fleetctl nats restore "$restore_from" 2>&1 || : >"$work/restore-done"; } | while IFS= read -r restore_line; do
+    if matches "$restore_line" 'fleetctl: .* \(([0-9.]+[smhd]+)+\)'; then
+      say "  ... $(printf '%s' "${restore_line#fleetctl: }" | printable)"
+    else
+      printf '%s\n' "$restore_line" >>"$work/output"
+    fi
+  done
+  [ -e "$work/restore-done" ]
 }
 
 # The data that an interrupted restore has left may have been completed by hand and used since, so it is never deleted.
@@ -612,6 +679,7 @@ control_uninstall() {
   if [ "$dry" = no ]; then
     for service in $SERVICES; do stop_service "$service.service"; done
     undo=:
+    resume_syncing || die "$(sync_failure)"
   fi
   keys=$root$CONFIG
   choose_backup_dir

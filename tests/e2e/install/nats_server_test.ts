@@ -1,6 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { PINNED_SERVER_VERSION as PINNED } from "../../../fleetctl/nats/server_versions.ts";
 import { runProgram, shellQuote } from "../../../testing/run_program.ts";
+import { findShippedServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { controlPlaneRelease, refuses, writePrinting } from "./control_plane_release.ts";
 import { type InstallRun, InstallSandbox } from "./install_sandbox.ts";
 
@@ -29,6 +30,38 @@ Deno.test("a new control plane gets the newer of the release's server and the on
       assert(!out.includes("--nats-binary"), out);
       await Deno.remove(world.device(SERVER));
     }
+  }));
+
+Deno.test("a server that rejects the configuration does not replace the installed one", () =>
+  InstallSandbox.use(async (world) => {
+    const control = ["--from", await controlPlaneRelease(world), "--control-plane", "--no-start", "--host=a"];
+    const real = shellQuote(await findShippedServer());
+    await world.write(world.path("real"), `#!/bin/sh\nexec ${real} "$@"\n`, 0o755);
+    // This is the real server too, but it does not know one of the settings.
+    await world.write(
+      world.path("strict"),
+      `#!/bin/sh\n[ "$1" != -t ] || sed -i s/^write_deadline/dropped_setting/ "$3"\nexec ${real} "$@"\n`,
+      0o755,
+    );
+    const strict = [...control, "--nats-binary", world.path("strict")];
+    const message = "rejects the configuration in /etc/harmony-control/nats-1, so no program was replaced or restarted";
+    const programs = () => world.tree(world.device("/usr/lib/harmony-control"));
+
+    await refuses(world, strict, 1, message);
+    assertEquals(await programs(), {});
+    const { code, err } = await world.live([...control, "--nats-binary", world.path("real")]);
+    assertEquals(code, 0, err);
+    await world.tell("fleet-nats.service.active", "active");
+    const [before, programsBefore] = [await world.tree(), await programs()];
+    await refuses(world, strict, 1, 'unknown field "dropped_setting"');
+    await refuses(world, [...strict, "--dry-run"], 1, message);
+    assertEquals(await world.tree(), before);
+    await refuses(world, [...strict, "--fleet-size=2000"], 1, message);
+    assertEquals(await programs(), programsBefore);
+
+    // The new server needs to accept only the configuration that the installer writes.
+    await world.write(world.device("/etc/harmony-control/nats-1/nats.conf"), "no_such_setting: 1\n");
+    assertEquals((await world.live([...control, "--nats-binary", world.path("real")])).code, 0);
   }));
 
 Deno.test("the server is upgraded by the printed command after a backup, and goes back without one", (t) =>

@@ -62,6 +62,26 @@ async function letTimerFire(server: Device): Promise<void> {
   await shows(server, `ls ${BACKUPS}/*/backup.json | wc -l; systemctl is-active fleet-backup || :`, /^2\ninactive/);
 }
 
+/** Kills the installer while it restores. Only the NATS process that it has started may run without syncing. */
+async function assertKilledRestoreResumesSyncing(server: Device): Promise<void> {
+  const install = "~/release/install.sh --control-plane";
+  const syncInterval = () =>
+    server.sh(`
+      pid=$(systemctl show -p MainPID --value fleet-nats)
+      sed -n 's/.*"sync_interval": //p' "$(tr '\\0' '\\n' </proc/$pid/cmdline | tail -n 1)"`);
+  // The installer runs fleetctl through `env`.
+  await server.sh("mkdir /root/killer");
+  await server.write(
+    "/root/killer/env",
+    `#!/bin/sh\ncase "$*" in *--dry-run) ;; *' nats restore '*) kill -9 0 ;; esac\nexec /usr/bin/env "$@"\n`,
+  );
+  await type(server, `chmod +x killer/env; ! PATH=~/killer:$PATH setsid --wait ${install} --restore harmony-control`);
+  assertEquals(await syncInterval(), '"2m"');
+  assertStringIncludes(await server.sh("systemctl show -p ExecStart fleet-nats"), "/nats.conf");
+  assertStringIncludes(await type(server, `! ${install} 2>&1`), "a restore has not finished");
+  assertEquals(await syncInterval(), '"always"');
+}
+
 export const LOST_SERVER: Scenario = {
   name: "lost-server",
   title: "a new server takes over from the timer's backup, the previews are true, and no container restarts",
@@ -105,7 +125,10 @@ export const LOST_SERVER: Scenario = {
     await late.shutDown("poweroff");
     await server.cut();
 
+    await assertKilledRestoreResumesSyncing(spare);
     await follow(spare, guide.next("new server"));
+    // This also compares the running server's `sync_interval`.
+    await type(spare, "fleetctl nats check");
     await shows(spare, STATUS, /RestoreHold/);
     await shows(spare, "fleetctl device approve", /Returning/);
     await follow(spare, guide.next("new server"));

@@ -122,6 +122,14 @@ async function upgrade(server: Device, steps: GuideSteps, oldVersion: string): P
   assertStringIncludes(refusal, "nothing was replaced");
   assertEquals(await runningVersion(server), oldVersion);
 
+  // This server is the release's, except that it does not know one of the settings.
+  const [install, shipped] = command.split(" --nats-binary ");
+  const dropSetting = '[ "$1" != -t ] || sed -i s/^write_deadline/dropped_setting/ "$3"';
+  await server.write("/root/strict", `#!/bin/sh\n${dropSetting}\nexec ${shipped} "$@"\n`);
+  const rejection = await type(server, `chmod +x strict; ! ${install} --nats-binary strict 2>&1`);
+  assertStringIncludes(rejection, 'unknown field "dropped_setting"');
+  assertStringIncludes(await server.sh("/usr/lib/harmony-control/nats-server --version"), oldVersion);
+
   const output = await type(server, `${command} 2>&1; fleetctl nats check 2>&1`);
   assert(!output.includes("unpatched"), output);
   const [, backup] = /^\+ back up to (.+)$/m.exec(output) ?? [];
