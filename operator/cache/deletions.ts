@@ -7,8 +7,8 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
 export const DELETION_KEPT_MS = 21 * 24 * 3_600_000;
 
 /**
- * Remembers the names of deleted resources. Names expire after a set time, because NATS does not announce when it
- * discards its own record of a deletion.
+ * Remembers the names of deleted resources. Names expire after a set time, because NATS does not announce when a
+ * delete marker is purged.
  */
 export class Deletions {
   readonly #clock: Clock;

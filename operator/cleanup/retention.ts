@@ -7,14 +7,17 @@
  * - The marker of an agent upgrade's intent (request) proves that the upgrade was withdrawn.
  * - The marker of a system upgrade's intent proves that the device has already been told to start.
  *
+ * A marker is also all that hides the key's earlier values when NATS rebuilds its index, as it may after a crash. So a
+ * bucket keeps its other markers too while it has room, unless a value that returns is removed again or does no harm.
+ *
  * @module
  */
 import { type BucketName, BUCKETS, runKey } from "../../contracts/buckets.ts";
+import { GOOD_WORKLOADS_PREFIX } from "../../contracts/deployments/deployment_rollout.ts";
 import { isTerminalRun } from "../../contracts/tasks/task_run.ts";
 import { LEDGER_PREFIX } from "../../fleet/stores/kubernetes/deletion_ledger.ts";
 import { keyPrefix, nameOfKey } from "../../fleet/stores/resource_document.ts";
 import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
-import { DELETION_KEPT_MS } from "../cache/deletions.ts";
 import { type DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { trimHistory } from "./trim_history.ts";
@@ -34,10 +37,10 @@ export interface Retention {
   /** A pattern for the keys to clean up. Defaults to all keys. */
   readonly filter?: string;
   /**
-   * How long delete markers are kept, unless the bucket is short of space. Defaults to {@link MARKER_MIN_AGE_MS}. Use
-   * `Infinity` for a bucket whose entries NATS expires by itself.
+   * If set, the bucket has no routine sweep. It loses delete markers only when it is crowded, and only as many of the
+   * oldest as make room. Set it if a deleted value that returns would be acted on, or if NATS expires the entries.
    */
-  readonly markerAgeMs?: number;
+  readonly keepsMarkers?: true;
   /**
    * If set, the bucket's newest entry is never purged. Purging it would make the bucket appear to go back to an older
    * revision, which readers would mistake for a lagging replica.
@@ -66,15 +69,15 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
   return [
     { bucket: BUCKETS.deploymentStatus, neededOfDevice: (id) => neededReports(context, deployments, id) },
     ...[...taskBuckets].flatMap(([intentBucket, statusBucket]): Retention[] => [
-      { bucket: statusBucket, markerAgeMs: Infinity, neededOfDevice: (id) => neededResults(context, intentBucket, id) },
-      { bucket: intentBucket, markerAgeMs: Infinity, neededMarkers: () => neededIntentMarkers(context) },
+      { bucket: statusBucket, keepsMarkers: true, neededOfDevice: (id) => neededResults(context, intentBucket, id) },
+      { bucket: intentBucket, keepsMarkers: true, neededMarkers: () => neededIntentMarkers(context) },
     ]),
     // This bucket needs no delete markers. Each device is also told how many deployments it should have, so it notices
-    // a removal without a marker.
+    // a removal without a marker. The operator deletes an entry that returns.
     { bucket: BUCKETS.desiredState },
     {
       bucket: BUCKETS.resources,
-      markerAgeMs: DELETION_KEPT_MS,
+      keepsMarkers: true,
       keepsNewest: true,
       neededMarkers: () => neededDeletions(deployments),
     },
@@ -82,17 +85,22 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     // device exists, since the device could be offline for a long time.
     { bucket: BUCKETS.upgradeIntent, neededMarkers: () => (id) => context.fleet.device(id) !== undefined },
     { bucket: BUCKETS.upgradeStatus },
-    { bucket: BUCKETS.releaseRollout },
-    { bucket: BUCKETS.taskHistory, markerAgeMs: Infinity, makeRoom: () => trimHistory(context) },
-    { bucket: BUCKETS.secrets },
+    // The operator deletes a returned record of a deleted resource. But it would convert a returned record of an
+    // earlier release again, and so overwrite the deployment's stable versions.
+    { bucket: BUCKETS.releaseRollout, neededMarkers: () => (key) => key.startsWith(GOOD_WORKLOADS_PREFIX) },
+    { bucket: BUCKETS.taskHistory, keepsMarkers: true, makeRoom: () => trimHistory(context) },
+    { bucket: BUCKETS.secrets, keepsMarkers: true },
+    // The operator deletes a device's copy of a secret again if none of the device's deployments uses that copy.
     { bucket: BUCKETS.deviceSecrets },
-    { bucket: BUCKETS.logins },
-    { bucket: BUCKETS.settings },
+    { bucket: BUCKETS.logins, keepsMarkers: true },
+    { bucket: BUCKETS.settings, keepsMarkers: true },
     { bucket: BUCKETS.devicePackages, makeRoom: () => purgeOrphanedPackageLists(context) },
-    { bucket: BUCKETS.deviceInfo },
+    // The operator would create a Device for a returned document.
+    { bucket: BUCKETS.deviceInfo, keepsMarkers: true },
     { bucket: BUCKETS.deviceHeartbeat },
     {
       bucket: BUCKETS.deviceGroups,
+      keepsMarkers: true,
       // `BucketGroupSource` reads this bucket with the filter `*`, and must not see its newest revision go backwards.
       // Use the same filter, so that `keepsNewest` protects the newest entry among the keys that it reads.
       filter: "*",
@@ -106,7 +114,7 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
 
 /**
  * Makes the operator's caches forget old deletions of deployments and devices. A deletion is remembered while a
- * workload still refers to the deleted resource, just as its delete marker is kept in NATS.
+ * workload still refers to the deleted resource, just as even a crowded bucket keeps its delete marker.
  */
 export function expireDeletions({ fleet }: Pick<Context, "fleet">, deployments: DeploymentCache): void {
   const names = deployments.referencedNames();

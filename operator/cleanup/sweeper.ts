@@ -41,6 +41,13 @@ const SWEEP_DEVICES_MAX = 1_000;
  * by this many percentage points.
  */
 const SWEEP_GROWTH_PERCENT = 5;
+/**
+ * A crowded bucket that keeps its delete markers has room again at this usage, in percent. It is a little below the
+ * mark for a crowded bucket, so that the next few deletions do not cause another read of the whole bucket.
+ */
+export const BUCKET_ROOMY_PERCENT = 70;
+/** More than any delete marker takes in a bucket, in bytes, with the longest key and all headers. */
+const MARKER_MAX_BYTES = 1_024;
 
 export interface SweeperContext
   extends Pick<OperatorContext, "bucket" | "clock" | "fleet" | "log" | "space" | "store" | "time" | "unavailable"> {
@@ -98,7 +105,7 @@ export class Sweeper {
     if (clock.monotonicMs() >= this.#routineAtMs) {
       this.#routineAtMs = clock.monotonicMs() + SWEEP_INTERVAL_MS;
       expireDeletions(this.#context, deployments);
-      for (const { bucket, markerAgeMs } of rules) if (markerAgeMs !== Infinity) this.#due.add(bucket);
+      for (const { bucket, keepsMarkers } of rules) if (!keepsMarkers) this.#due.add(bucket);
     }
     if (space === undefined) return;
     for (const rule of rules) {
@@ -187,8 +194,8 @@ class Sweep {
 
   async run(isCrowded: boolean): Promise<{ purged: number; hasMore: boolean }> {
     if (this.#rule.makeRoom !== undefined) return { purged: await this.#rule.makeRoom(), hasMore: false };
-    const { filter = ">", keepsNewest, markerAgeMs = MARKER_MIN_AGE_MS, neededMarkers, neededOfDevice } = this.#rule;
-    const untilMs = this.#context.time.nowMs() - (isCrowded ? MARKER_MIN_AGE_MS : markerAgeMs);
+    const { filter = ">", keepsMarkers, keepsNewest, neededMarkers, neededOfDevice } = this.#rule;
+    const untilMs = this.#context.time.nowMs() - MARKER_MIN_AGE_MS;
     const isNeeded = await neededMarkers?.();
     const markers: ListedEntry[] = [];
     const bytesByDevice = new Map<string, number>();
@@ -200,11 +207,36 @@ class Sweep {
         bytesByDevice.set(id, (bytesByDevice.get(id) ?? 0) + entry.sizeBytes);
       }
     });
-    const purged = await this.#purge(markers.filter(({ revision }) => !keepsNewest || revision < lastRevision));
+    const unneeded = markers.filter(({ revision }) => !keepsNewest || revision < lastRevision);
+    const purged = keepsMarkers ? await this.#purgeUntilRoomy(unneeded) : await this.#purge(unneeded);
     // The list of delete markers hit its limit, so more might remain. Leave live data alone until they are purged too,
     // because that could free enough space.
-    if (markers.length === SWEEP_ENTRIES_MAX) return { purged, hasMore: true };
+    if (markers.length === SWEEP_ENTRIES_MAX) {
+      return { purged, hasMore: !keepsMarkers || await this.#excessBytes() > 0 };
+    }
     return { purged: purged + await this.#trimLargest(bytesByDevice), hasMore: false };
+  }
+
+  /**
+   * Purges the oldest of the markers, until the bucket has room. It measures the bucket again and again, because only
+   * the server knows the size of a marker, and another operator may be purging too.
+   */
+  async #purgeUntilRoomy(oldestFirst: readonly ListedEntry[]): Promise<number> {
+    let purged = 0;
+    let start = 0;
+    while (start < oldestFirst.length && !this.isInterrupted) {
+      const count = Math.ceil(await this.#excessBytes() / MARKER_MAX_BYTES);
+      if (count <= 0) break;
+      purged += await this.#purge(oldestFirst.slice(start, start + count));
+      start += count;
+    }
+    return purged;
+  }
+
+  /** How many bytes the bucket must lose to have room. Zero or less if it has room. */
+  async #excessBytes(): Promise<number> {
+    const { maxBytes, usedBytes } = await this.#space.usage(this.#rule.bucket);
+    return usedBytes - maxBytes * BUCKET_ROOMY_PERCENT / 100;
   }
 
   async #trimLargest(bytesByDevice: ReadonlyMap<string, number>): Promise<number> {

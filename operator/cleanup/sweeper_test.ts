@@ -1,6 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import { DEPLOYMENT_STATUS_AVERAGE_BYTES } from "../../contracts/core/limits.ts";
+import { GOOD_WORKLOADS_PREFIX } from "../../contracts/deployments/deployment_rollout.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin/admin_bus.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
@@ -12,9 +13,18 @@ import { DELETION_KEPT_MS } from "../cache/deletions.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
 import { MARKER_MIN_AGE_MS } from "./retention.ts";
-import { SWEEP_ENTRIES_MAX, SWEEP_INTERVAL_MS, Sweeper, type SweeperContext } from "./sweeper.ts";
+import { BUCKET_ROOMY_PERCENT, SWEEP_ENTRIES_MAX, SWEEP_INTERVAL_MS, Sweeper, type SweeperContext } from "./sweeper.ts";
 
 const REPORTS = BUCKETS.deploymentStatus;
+/** The buckets in which a deleted value that returned would be acted on. */
+const KEEPING: BucketName[] = [
+  BUCKETS.deviceInfo,
+  BUCKETS.deviceGroups,
+  BUCKETS.resources,
+  BUCKETS.secrets,
+  BUCKETS.logins,
+  BUCKETS.settings,
+];
 const ENTRY = { name: "web", receivedAtMs: 0, revision: 1 };
 const REPORT = { name: "db", phase: "ready", receivedAtMs: 0, revision: 1 } as const;
 
@@ -59,7 +69,7 @@ async function open(changes: Partial<SweeperContext> = {}) {
   };
 }
 
-Deno.test("every bucket whose entries do not expire loses its old markers", async () => {
+Deno.test("a bucket with room loses its old markers, unless a value that returned would be acted on", async () => {
   const world = await open();
   const names = BUCKET_SPECS.filter(({ maxAgeS }) => maxAgeS === undefined).map(({ name }) => name)
     // Nothing leaves a marker among the package lists.
@@ -71,12 +81,46 @@ Deno.test("every bucket whose entries do not expire loses its old markers", asyn
   await world.checkAfter(SWEEP_INTERVAL_MS - 1);
   assertEquals(world.reads, []);
   await world.checkAfter(1);
-  assertEquals(names.filter((name) => world.keys(name).includes("old")), [BUCKETS.resources]);
-  await world.checkAfter(DELETION_KEPT_MS);
+  assertEquals(names.filter((name) => world.keys(name).length > 1), KEEPING);
+  await world.checkAfter(10 * 365 * 24 * 3_600_000);
   for (const name of names) {
-    const detectsLag = name === BUCKETS.resources || name === BUCKETS.deviceGroups;
-    assertEquals(world.keys(name), detectsLag ? ["value", "newest"] : ["value"]);
+    assertEquals(world.keys(name), KEEPING.includes(name) ? ["value", "old", "newest"] : ["value"]);
   }
+  assertEquals(world.reads.filter((name) => KEEPING.includes(name)), []);
+});
+
+for (const name of KEEPING) {
+  Deno.test(`${name} loses markers only when crowded: the oldest, and only until it has room`, async () => {
+    const world = await open();
+    const keys = Array.from({ length: 1_000 }, (_, index) => `k${1_999 - index}`);
+    world.delete(name, keys);
+    world.fillTo(name, BUCKET_CROWDED_PERCENT - 1);
+    await world.checkAfter(SWEEP_INTERVAL_MS);
+    assertEquals(world.keys(name), keys);
+    world.fillTo(name, 80);
+    await world.checkAfter(0);
+    const kept = keys.slice(-Math.floor(keys.length * BUCKET_ROOMY_PERCENT / 80));
+    assertEquals(world.keys(name), kept);
+    await world.checkAfter(SWEEP_INTERVAL_MS);
+    assertEquals(world.keys(name), kept);
+  });
+}
+
+Deno.test("a crowded bucket with more markers than one sweep collects keeps the rest once it has room", async () => {
+  const world = await open();
+  const keys = Array.from({ length: SWEEP_ENTRIES_MAX + 8 }, (_, index) => `taskrun.${1_000_000 + index}`);
+  world.delete(BUCKETS.resources, keys);
+  world.fillTo(BUCKETS.resources, 80);
+  for (const afterMs of [MARKER_MIN_AGE_MS, 0]) await world.checkAfter(afterMs);
+  assertEquals(world.keys(BUCKETS.resources).length, keys.length * BUCKET_ROOMY_PERCENT / 80);
+  assertEquals(world.reads, [BUCKETS.resources]);
+});
+
+Deno.test("the marker of an earlier release's rollout record stays, so that it is never converted again", async () => {
+  const world = await open();
+  world.delete(BUCKETS.releaseRollout, [`${GOOD_WORKLOADS_PREFIX}web`, "web"]);
+  await world.checkAfter(SWEEP_INTERVAL_MS);
+  assertEquals(world.keys(BUCKETS.releaseRollout), [`${GOOD_WORKLOADS_PREFIX}web`]);
 });
 
 for (const [percent, ageMs] of [[-1, 0], [0, -1], [0, 0], [1, 1]] as const) {
@@ -94,7 +138,7 @@ Deno.test("a deletion stays, in a full bucket and in the caches, while anything 
   const { deployments, fleet } = world;
   const needed = ["fleetdeployment.web", "fleetdeployment.db", "device.d1", "device.d2", "device.d3"];
   world.delete(BUCKETS.resources, [...needed, "fleetdeployment.old", "device.d4", "agentrelease.web", "newest"]);
-  world.fillTo(BUCKETS.resources);
+  world.fillTo(BUCKETS.resources, 200);
   deployments.putEntry("d1", "a", ENTRY);
   deployments.putReport("d2", "b", REPORT);
   deployments.putGeneration("d3", { revision: 1, value: { generation: 1, entries: 1 } });
@@ -109,10 +153,11 @@ Deno.test("a deletion stays, in a full bucket and in the caches, while anything 
   assertEquals([world.keys(BUCKETS.resources), cached()], [[...needed, "newest"], ["web", "d1"]]);
 });
 
-Deno.test("the deletion of a device's groups stays while the device has deployments", async () => {
+Deno.test("the deletion of a device's groups stays, in a full bucket, while the device has deployments", async () => {
   const world = await open();
   world.deployments.putEntry("d1", "a", ENTRY);
   world.delete(BUCKETS.deviceGroups, ["d1", "d2", "newest"]);
+  world.fillTo(BUCKETS.deviceGroups);
   await world.checkAfter(SWEEP_INTERVAL_MS);
   assertEquals(world.keys(BUCKETS.deviceGroups), ["d1", "newest"]);
 });
