@@ -196,7 +196,7 @@ function* checkServers(alarms: AlarmContext, admin: BusAdmin, { backupStamp, mon
     () => unavailable?.size ? { unavailable: [...unavailable] } : undefined,
     signal,
   );
-  yield maintainAlarm(alarms, "disk", diskCheck(bus, clock), signal);
+  yield maintainAlarm(alarms, "disk", diskCheck(bus, clock, servers), signal);
   yield maintainAlarm(alarms, "backup", backupCheck(bus, backupStamp, clock), signal);
   if (servers === undefined) return;
   const heartbeatsCheck = async () => await servers.isReplicatedInMemory(BUCKETS.deviceHeartbeat) ? {} : undefined;

@@ -82,7 +82,7 @@ groups:
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:
-          summary: "The NATS server cannot write to its disk"
+          summary: "The NATS server cannot write to its disk: free space, and then restart NATS"
           command: "journalctl -u fleet-nats"
           runbook: docs/troubleshooting/status.md#serverdiskfull
 

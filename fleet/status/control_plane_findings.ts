@@ -147,7 +147,7 @@ function* fullDiskFindings({ disk }: ControlPlane): Iterable<Finding> {
     urgent: true,
     subject: "nats",
     what: "The NATS server cannot write to its disk",
-    why: [disk.problem, "Free space on the disk of its store_dir, then restart it if writes still fail"],
+    why: [disk.problem, "Free space on the disk of its store_dir, and then restart NATS"],
     since: disk.since,
     next: "Devices keep running, but changes and reports do not get through",
     command: shell`journalctl -u fleet-nats`,

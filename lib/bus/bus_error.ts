@@ -48,6 +48,8 @@ export const API_ERROR = {
   streamNotFound: 10_059,
   messageNotFound: 10_037,
   storeFailed: 10_077,
+  /** Any other failure of a stream, such as an error of its files. */
+  streamFailed: 10_051,
   messageTooLarge: 10_054,
   consumerLimit: 10_026,
 } as const;

@@ -253,6 +253,20 @@ export interface Replica {
   readonly lag: number;
 }
 
+/**
+ * Whether the servers still store writes in a bucket. After one failed write, nats-server 2.14 and newer freeze their
+ * copy of the bucket until their restart.
+ */
+export type WriteState =
+  /** The bucket stores writes, unless it is full. A frozen follower shows only in `ServerFacts.replicas`. */
+  | { readonly kind: "working" }
+  /** The bucket's only copy is frozen. `cause` is the error of the write that failed. */
+  | { readonly kind: "frozen"; readonly cause: string }
+  /** A replica knows no leader. That passes with an election, but lasts if that replica or a majority is frozen. */
+  | { readonly kind: "leaderless" }
+  /** The server is too old to freeze a bucket, the login may not ask, or no replica has answered. */
+  | { readonly kind: "unknown" };
+
 /** The health of the servers behind a bus. */
 export interface ServerFacts {
   /** Whether the server is configured for an auth callout that admits keys. */
@@ -261,6 +275,8 @@ export interface ServerFacts {
   replicas(bucket: BucketName): Promise<readonly Replica[]>;
   /** Whether the bucket has several copies, and the servers keep them only in memory. */
   isReplicatedInMemory(bucket: BucketName): Promise<boolean>;
+  /** Whether a server has frozen its copy of the bucket. The question changes nothing in the bucket. */
+  writeState(bucket: BucketName): Promise<WriteState>;
   /** When each server's certificate chain expires, in ms since the epoch, by URL. Omits servers that show none. */
   certificates(signal: AbortSignal): Promise<ReadonlyMap<string, number>>;
   /** Why a new connection rejects each server's certificate, by URL. Omits accepted and unreachable servers. */

@@ -23,6 +23,7 @@ import type { OperatorState } from "../metrics/monitor.ts";
 import { documentBytes } from "../runtime/documents.ts";
 import { RECONCILE_RETRY_MAX_MS } from "../runtime/work_queue.ts";
 import { type Check, ignoreOutage } from "./alarms.ts";
+import { FrozenBuckets } from "./frozen_buckets.ts";
 
 const DISK_PROBE_INTERVAL_MS = 20_000;
 const DISK_PROBE_KEY = "operator.disk-probe";
@@ -98,8 +99,14 @@ export class RefusedStatuses {
 
 /**
  * Checks that the NATS server can write to its disk. NATS does not report its free space, so the check writes a probe.
+ * It also looks for frozen buckets, because a disk that was full only between two probes leaves those behind.
  */
-export function diskCheck(bus: Pick<Bus, "bucket">, clock: Clock): Check<"disk"> {
+export function diskCheck(
+  bus: Pick<Bus, "bucket">,
+  clock: Clock,
+  servers?: Pick<ServerFacts, "writeState">,
+): Check<"disk"> {
+  const frozen = servers && new FrozenBuckets(servers, clock);
   let dueMs = clock.monotonicMs() + DISK_PROBE_INTERVAL_MS;
   let unanswered = 0;
   let since: string | undefined;
@@ -125,7 +132,7 @@ export function diskCheck(bus: Pick<Bus, "bucket">, clock: Clock): Check<"disk">
   };
   return async () => {
     if (clock.monotonicMs() < dueMs) return undefined;
-    const problem = await probe();
+    const problem = await frozen?.describe() ?? await probe();
     if (problem !== undefined) {
       return { problem: bounded(problem), since: since ??= new Date(clock.nowMs()).toISOString() };
     }

@@ -1,17 +1,19 @@
 /**
- * Asks real servers about their replicas and certificates.
+ * Asks real servers about their replicas, frozen buckets and certificates.
  *
  * @module
  */
 import type { BucketName } from "../../../contracts/buckets.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import { API_PREFIX, streamName } from "../../../contracts/subjects.ts";
 import { BusConnectError } from "../bus_error.ts";
 import { dialServer } from "../connection/attempt.ts";
 import type { BusCore } from "../messaging/bus_core.ts";
-import type { Replica, ServerFacts } from "../port.ts";
+import type { Replica, ServerFacts, WriteState } from "../port.ts";
 import { closeQuietly } from "../transport/dial.ts";
 import { certificateExpiryMs } from "./server_certificate.ts";
 import { readStreamFacts } from "./stream_archive.ts";
+import { readWriteState } from "./write_state.ts";
 
 /**
  * How long a replica must be silent to count as offline, in ns. A leader hears from its replicas every second, and
@@ -66,11 +68,17 @@ export function replicasIn({ cluster = {}, ts }: StreamInfo): Replica[] {
 export class NatsServerFacts implements ServerFacts {
   readonly #core: BusCore;
   readonly #unavailable: ReadonlySet<BucketName>;
+  /**
+   * The buckets whose write state this login may not ask for. The server logs each request that it denies, so the
+   * question waits for the next connection, which may have other permissions.
+   */
+  readonly #denied = new Set<BucketName>();
 
   /** @param unavailable Buckets that must not be queried, because the server would refuse each request and log it */
   constructor(core: BusCore, unavailable: ReadonlySet<BucketName>) {
     this.#core = core;
     this.#unavailable = unavailable;
+    core.onStatus(({ kind }) => kind === "disconnected" && this.#denied.clear());
   }
 
   get expectsCallout(): boolean {
@@ -89,6 +97,17 @@ export class NatsServerFacts implements ServerFacts {
     if (!this.#core.clustered) return false;
     const found = await readStreamFacts(this.#core, streamName(bucket));
     return found?.config.storage === "memory" && Number(found.config.num_replicas) > 1;
+  }
+
+  async writeState(bucket: BucketName): Promise<WriteState> {
+    if (this.#unavailable.has(bucket) || this.#denied.has(bucket)) return { kind: "unknown" };
+    try {
+      return await readWriteState(this.#core, bucket);
+    } catch (error) {
+      if (!isFleetError(error, "E_BUS_AUTH")) throw error;
+      this.#denied.add(bucket);
+      return { kind: "unknown" };
+    }
   }
 
   async certificates(signal: AbortSignal): Promise<Map<string, number>> {
