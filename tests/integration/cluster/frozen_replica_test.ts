@@ -1,5 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import { operatorPermissions } from "../../../fleetctl/nats/accounts.ts";
 import { FrozenBuckets, LEADERLESS_FROZEN_AFTER_MS } from "../../../operator/control_plane/frozen_buckets.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { failOneWrite, whyNoFrozenBuckets } from "../../../testing/servers/nats/failed_write.ts";
@@ -12,9 +13,9 @@ Deno.test({
   name: `a cluster's frozen copies of a bucket are found${missing === undefined ? "" : ` (skipped: ${missing})`}`,
   ignore: missing !== undefined,
 }, async (t) => {
-  await using cluster = await NatsCluster.start();
+  await using cluster = await NatsCluster.start({ programs: [{ user: "narrow", permissions: operatorPermissions() }] });
   await cluster.ensureBuckets(BUCKET_SPECS.filter(({ name }) => REPLICATED.includes(name)), 1);
-  const bus = await cluster.connect(undefined, "operator", { requestTimeoutMs: 2_000 });
+  const bus = await cluster.connect(undefined, "narrow", { requestTimeoutMs: 2_000 });
   const reports = await bus.bucket(BUCKETS.deploymentStatus);
   const clock = new FakeClock();
   const frozen = new FrozenBuckets(bus.servers, clock);
