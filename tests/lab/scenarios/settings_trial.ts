@@ -214,6 +214,35 @@ async function mistypedDependency(shop: Shop): Promise<void> {
   await shop.assertStops(/SettingsNotInstalled: .*Depends: mistyped/);
 }
 
+/** The pin of the guide, for another source package and version. */
+function guidePin(source: string, version: string): Files {
+  const commands = commandsUnder("Keep a bad package from the fleet", "docs/guides/settings.md");
+  const [, path = "", pin = ""] = /settings\/files\/(\S+) <<EOF\n(.*)EOF/s.exec(commands) ?? [];
+  return { [path]: pin.replace(/src:\S+/, `src:${source}`).replace(/version \S+/, `version ${version}`) };
+}
+
+/** A patch and the pin that forbids it are published together. */
+async function pinnedPackage(shop: Shop): Promise<void> {
+  const { lab, packages, second } = shop;
+  const publishPatches = (version: number) =>
+    packages.type(`for name in lab-tool lab-wifi; do
+      mkdir -pm 755 $name $name/DEBIAN
+      printf '%s\\n' "Package: $name" 'Version: ${version}' 'Architecture: all' 'Maintainer: lab' 'Description: lab' >$name/DEBIAN/control
+      dpkg-deb --root-owner-group --build $name /srv/harmony-fleet/apt
+    done`);
+  await publishPatches(1);
+  await shop.publish("unpinned", {}, "lab-tool, lab-wifi");
+  await shop.assertReachesBoth("unpinned");
+  await publishPatches(2);
+  await shop.publish("pinned", guidePin("lab-wifi", "2"), "lab-tool, lab-wifi");
+  await shop.assertReachesBoth("pinned");
+  for (const device of [lab.device, second]) {
+    assertEquals(await device.sh("dpkg-query --show lab-tool lab-wifi"), "lab-tool\t2\nlab-wifi\t1");
+  }
+  // The summary counts the settings and lab-tool.
+  assertMatch(await packages.fleetctl("describe", "device", DEVICE_ID), /Packages:? +2 upgraded/);
+}
+
 /** Stands in for `sync`. Once the guard's record is on disk, it holds the guard until the lab lets it go on. */
 const HOLDING_SYNC = `#!/bin/sh
 /usr/bin/sync.real "$@" || exit
@@ -246,9 +275,9 @@ async function powerCuts(shop: Shop): Promise<void> {
   await device.sh("cd /usr/bin; cp sync sync.real; mv sync.holding sync; sync -f .");
   await using _cuts = cutInEachState(device, uncut);
   await shop.publish("bad", BAD_FSTAB);
-  // The first cut hits dpkg before it has unpacked anything, and the second once it has configured the package.
-  await shop.assertStops(/Interrupted/);
-  await shop.assertStops(/Interrupted/);
+  // The first cut hits dpkg before it has unpacked anything, and the second once it has configured the package. In the
+  // third task, a cut hits the guard while it puts the undecided settings back.
+  for (let task = 1; task <= 3; task++) await shop.assertStops(/Interrupted/);
   await shop.assertStops(/SettingsRejected/);
   await shop.publish("corrected");
   await shop.assertReachesBoth("corrected");
@@ -263,6 +292,7 @@ const PARTS = {
   source: clashingSource,
   outage,
   dependency: mistypedDependency,
+  pin: pinnedPackage,
   "power-cuts": powerCuts,
 };
 
