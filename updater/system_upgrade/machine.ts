@@ -165,7 +165,7 @@ async function runEffect(context: StepContext, effect: SystemEffect, signal: Abo
     case "DownloadPackages":
       return await download(context, effect, signal).catch(diskFailure);
     case "InstallSettings":
-      return await installSettings(context, effect, signal).catch(diskFailure);
+      return await installSettings(context, effect, signal);
     case "UpgradePackages":
       return eventOf(await packages.upgrade(effect, signal), { kind: "PackagesUpgraded" });
     case "AuditPackages":
@@ -313,12 +313,12 @@ async function installSettings(
   if (!snapshot.ok) return { kind: "StepFailed", failure: snapshot.failure };
   const result = await settings.install(change, signal);
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
-  return {
-    kind: "SettingsRunEnded",
-    missingSettings: result.value && notInstalledText(change.settingsVersion, result.value),
-    changed: await countChanges(context, change, signal),
-    fallback: { active: await keepsFallback(context, signal) },
-  };
+  const missingSettings = result.value && notInstalledText(change.settingsVersion, result.value);
+  const changed = await countChanges(context, change, signal);
+  const ended = (
+    active: boolean,
+  ) => ({ kind: "SettingsRunEnded", missingSettings, changed, fallback: { active } } as const);
+  return await keepsFallback(context, signal).then(ended, diskFailure);
 }
 
 /**
