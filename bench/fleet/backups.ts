@@ -32,19 +32,12 @@ async function saveFleet(run: FleetRun, fleetctl: string, path: string): Promise
   await runProgram(fleetctl, ["--config", configFile, "nats", "backup", path]);
 }
 
-const SYNCING = '"always"';
-const NOT_SYNCING = '"2m"';
-
-/** Replaces the `sync_interval` in a control plane's folder. */
-async function changeSyncing(dir: string | undefined, from: string, to: string): Promise<void> {
-  const path = `${dir}/nats-1/nats.conf`;
-  const config = await Deno.readTextFile(path);
-  if (!config.includes(from)) throw new Error(`Cannot change how NATS syncs: ${path} does not have ${from}`);
-  await Deno.writeTextFile(path, config.replace(from, to));
-}
-
+/** Starts a server that does not sync each write. The control plane then writes its files anew, so a restart syncs again. */
 const startUnsynced: typeof startShippedServer = async (options = {}) => {
-  await changeSyncing(options.directory, SYNCING, NOT_SYNCING);
+  const path = `${options.directory}/nats-1/nats.conf`;
+  const config = await Deno.readTextFile(path);
+  if (!config.includes('"always"')) throw new Error(`Cannot turn off syncing: ${path} does not turn it on`);
+  await Deno.writeTextFile(path, config.replace('"always"', '"2m"'));
   return await startShippedServer(options);
 };
 
@@ -63,7 +56,6 @@ export async function measureBackups(run: FleetRun): Promise<Readings> {
     report("backing up");
     await using plane = await startPlane(startUnsynced);
     await timeNats(plane, "restore", saved, "--with-intents");
-    await changeSyncing(plane.dir, NOT_SYNCING, SYNCING);
     await plane.server.restart();
     await runProgram("sync", ["-f", plane.dir]);
     const backupS = await timeNats(plane, "backup", `${saved}-again`);
