@@ -171,12 +171,10 @@ async function tryStream(core: BusCore, stream: RestoredStream, onProgress: Rehe
   const name = trialName();
   const config = { ...real, name, subjects: [name], republish: undefined, max_bytes: -1 };
   const what = `restore ${bucket}`;
+  const steps = { what, onProgress: (sent: number) => onProgress(stream, sent) };
   try {
     if (archive === undefined) await core.apiCall(api("CREATE", name), config, what);
-    else {await writeArchive(core, { config, state }, archive(), {
-        what,
-        onProgress: (sent) => onProgress(stream, sent),
-      });}
+    else await writeArchive(core, { config, state }, archive(), steps);
   } catch (error) {
     // Treat a name mismatch as success. An archive from before nats-server 2.15 contains its stream's name, which
     // differs from the temporary name. The server compares the names only after unpacking everything, so the archive is

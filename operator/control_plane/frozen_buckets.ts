@@ -41,9 +41,8 @@ export class FrozenBuckets {
     const stuck = this.#noteLeaderless(isAnyWorking ? leaderless : []);
     const [cause] = causes.values();
     if (cause !== undefined) {
-      return `It refuses all writes to ${
-        listed([...causes.keys()])
-      } until its restart, because one has failed: ${cause}`;
+      const frozen = listed([...causes.keys()]);
+      return `It refuses all writes to ${frozen} until its restart, because one has failed: ${cause}`;
     }
     if (stuck.length === 0) return undefined;
     return `A server's copy of ${listed(stuck)} finds no leader, as after a failed write; ` +

@@ -25,7 +25,7 @@ export function hasEntries(firstChunk: Uint8Array): boolean {
 }
 
 export interface Entry {
-  /** The encoded entry. Those of the first entry start with the magic string. */
+  /** The encoded entry. The first entry's bytes start with the magic string. */
   readonly bytes: Buffer;
   readonly name: string;
   /** Zero for an entry that is not a message. */

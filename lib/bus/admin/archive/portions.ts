@@ -38,8 +38,10 @@ export async function* portionsOf(chunks: AsyncIterable<Uint8Array>): AsyncItera
   const entries = entrySplitter();
   let isDivisible: boolean | undefined;
   for await (const chunk of chunks) {
-    if (isDivisible === undefined && hasEntries(chunk)) yield { bytes: FIRST_FRAME, messages: 0 };
-    isDivisible ??= hasEntries(chunk);
+    if (isDivisible === undefined) {
+      isDivisible = hasEntries(chunk);
+      if (isDivisible) yield { bytes: FIRST_FRAME, messages: 0 };
+    }
     if (!isDivisible) {
       yield { bytes: chunk, messages: 0 };
       continue;
