@@ -64,6 +64,11 @@ pin_mail_server() {
     return 0
   fi
   cat >"$work/pin" <<EOF
+# The task that brings this file still installs Debian 12's patches. Without this exception, it would remove gnupg.
+Package: gpg-wks-server
+Pin: release n=bookworm*
+Pin-Priority: 500
+
 # Keeps the move to Debian 13 from starting a mail server. Debian 12's gnupg brings gpg-wks-server, which depends on one in
 # Debian 13. If only exim4 were pinned, apt would install sendmail instead.
 Package: exim4* gpg-wks-server
