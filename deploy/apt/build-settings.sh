@@ -61,6 +61,7 @@ copy_files() {
   check_certificates
   check_text_files
   check_apt_files
+  check_dpkg_files
   check_support_file
   check_sudoers
 }
@@ -142,6 +143,20 @@ check_apt_files() {
   # The tree has no package lists, so apt would reject any default release.
   problem=$(APT_CONFIG=$work/apt.conf apt-cache -o Dir::Cache="$work" -o APT::Default-Release= policy 2>&1) ||
     die "apt cannot read $folder/files: $(printf '%s' "$problem" | sed -n "s,$tree/,,g; s/^E: //p" | head -n 1)"
+}
+
+# dpkg refuses every command if its configuration has a mistake. The guard of 0.4.0 then accepts the version that replaces
+# its own without a trial.
+check_dpkg_files() {
+  for path in "$tree/etc/dpkg/dpkg.cfg" "$tree"/etc/dpkg/dpkg.cfg.d/*; do
+    name=${path#"$tree/"}
+    # dpkg ignores a file with such a name.
+    case $name in etc/dpkg/dpkg.cfg.d/*[!A-Za-z0-9_-]*) continue ;; esac
+    [ -f "$path" ] || continue
+    cat -- "$path" >"$work/.dpkg.cfg"
+    problem=$(HOME=$work dpkg --print-architecture 2>&1) ||
+      die "dpkg cannot read $folder/files/$name: $(printf '%s\n' "$problem" | sed 's/.*\.dpkg\.cfg:/line /; q')"
+  done
 }
 
 # The agent allows nothing if it cannot use the whole file; see agent/support/permissions_file.ts.

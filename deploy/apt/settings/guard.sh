@@ -142,7 +142,7 @@ undo_before_boot() {
 # after_replacement VERSION: a package without a guard has not told the record that it replaces this one.
 after_replacement() {
   lock_and_read
-  ! dpkg --compare-versions "$version" eq "$1" || return 0
+  ! is_recorded_version "$1" || return 0
   begin_record "$1" ''
   fire RootUnpacks
 }

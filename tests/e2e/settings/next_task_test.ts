@@ -7,12 +7,15 @@ import { type Boot, SOURCES, test, type Workspace } from "../../integration/apt/
 type Files = Readonly<Record<string, string>>;
 
 const APT_CONF = "etc/apt/apt.conf.d/50site";
+/** The only file of dpkg's configuration that a test can move into its folder. */
+const DPKG_CONF = "root/.dpkg.cfg";
 const PINS = "etc/apt/preferences.d/site";
 const VENDOR = "etc/apt/sources.list.d/vendor.list";
+const HOOKS = ["APT::Install::Pre-Invoke", "DPkg::Pre-Invoke", "DPkg::Pre-Install-Pkgs", "DPkg::Post-Invoke"];
 /** Lets a check fail twice, and not at each of the default's steps. */
 const ONE_PAUSE: Boot = { stepS: 600 };
 
-/** Gives the device a vendor's source without lists, a hook of its own, and Debian's lists. Then installs the files. */
+/** Gives the device a vendor's source without lists, hooks of its own, and Debian's lists. Then installs the files. */
 async function install(space: Workspace, files: Files): Promise<void> {
   const lists = "device/var/lib/apt/lists/mirror.example_debian_dists_bookworm";
   space.write({
@@ -20,7 +23,9 @@ async function install(space: Workspace, files: Files): Promise<void> {
     [SOURCES]: "deb [arch=all] http://mirror.example/debian bookworm main\n",
     [`${lists}_Release`]: "Suite: oldstable\nCodename: bookworm\n",
     [`${lists}_main_binary-all_Packages`]: "Package: tool\nVersion: 1\nArchitecture: all\n",
-    "device/etc/apt/apt.conf.d/10snapshot": 'DPkg::Pre-Invoke { "echo snapshot >>hooks"; };\n',
+    "device/etc/apt/apt.conf.d/10snapshot": HOOKS.map((key) => `${key}:: "echo snapshot >>$WORKSPACE/hooks";\n`).join(
+      "",
+    ),
     "device/boot/vmlinuz-1": "",
     "mirror/Packages": "Package: harmony-fleet-settings\nVersion: 1\nArchitecture: all\n",
   });
@@ -36,10 +41,12 @@ const OBSTACLES: Readonly<Record<string, readonly [Files, RegExp, Boot?]>> = {
   "a mistyped protocol": [{ [VENDOR]: "deb htps://other.example/ /\n" }, /method driver \S+htps could not be found/],
   "a mistyped default release": [{ [APT_CONF]: 'APT::Default-Release "bookwrom";\n' }, /'bookwrom' is invalid/],
   "a default release that has moved on": [{ [APT_CONF]: 'APT::Default-Release "stable";\n' }, /'stable' is invalid/],
-  "a mistyped option in dpkg's files": [{ "root/.dpkg.cfg": "no-dcos\n" }, /unknown option 'no-dcos'/],
+  "a mistyped option in dpkg's files": [{ [DPKG_CONF]: "no-dcos\n" }, /unknown option 'no-dcos'/],
   "a mistyped option for dpkg in apt's files": [{ [APT_CONF]: 'Dpkg::Options { "--no-dcos"; };\n' }, /--no-dcos/],
-  "a failing hook before dpkg": [{ [APT_CONF]: 'DPkg::Pre-Invoke { "/missing"; };\n' }, /a DPkg::Pre-Invoke hook/],
+  "a failing hook before dpkg": [{ [APT_CONF]: 'DPkg::Pre-Invoke { "/missing"; };\n' }, /DPkg::Pre-Invoke hook/],
   "a failing hook before a refresh": [{ [APT_CONF]: 'APT::Update::Pre-Invoke:: "false";\n' }, /Update::Pre-Invoke/],
+  "a failing hook before an install": [{ [APT_CONF]: 'APT::Install::Pre-Invoke:: "false";\n' }, /Install::Pre-Invoke/],
+  "a missing hook for apt's plan": [{ [APT_CONF]: 'DPkg::Pre-Install-Pkgs:: "/missing";\n' }, /Pre-Install-Pkgs hook/],
   "a pin against themselves": [
     { [PINS]: "Package: *\nPin: origin apt.example\nPin-Priority: 50\n" },
     /^a pin would keep apt from installing later settings$/,
@@ -80,12 +87,36 @@ for (const [title, files] of Object.entries(HARMLESS)) {
   });
 }
 
-test("the trial runs the settings' own pair of hooks, and none of the device's", async (space) => {
+test("the trial runs the settings' own hooks as apt does, and none of the device's", async (space) => {
   await install(space, {
-    [APT_CONF]: 'DPkg { Pre-Invoke { "echo before >>hooks"; }; Post-Invoke { "echo after >>hooks; false"; }; };\n',
+    [APT_CONF]: `DPkg {
+      Pre-Invoke { "echo before >>hooks"; };
+      Pre-Install-Pkgs { "grep ^VERSION <&$APT_HOOK_INFO_FD >>$WORKSPACE/hooks"; };
+      Tools::Options::grep { Version "3"; InfoFD "7"; };
+      Post-Invoke { "echo after >>hooks; false"; };
+    };\n`,
   });
+  const packages = space.read("device/var/lib/dpkg/status");
   await space.boot();
-  assertEquals([space.state, space.read("hooks")], ["accepted", "before\nafter\n"]);
+  assertEquals([space.state, space.read("hooks")], ["accepted", "before\nVERSION 3\nafter\n"]);
+  assertEquals(space.read("device/var/lib/dpkg/status"), packages);
+});
+
+test("later settings that stop dpkg before it has configured them are rejected, with dpkg's error", async (space) => {
+  await install(space, {});
+  await space.boot();
+  space.write({ [`settings/files/${DPKG_CONF}`]: "no-dcos\n" });
+  await space.dpkgInTask("--unpack", await space.publish());
+  assertEquals((await space.record())?.verdict, "installed");
+  assertEquals([await space.boot(), await space.boot(ONE_PAUSE), await space.boot()], [
+    "reboots",
+    "reboots",
+    "runs on",
+  ]);
+  assertEquals((await space.dpkgInTask("--configure", "-a")).code, 0);
+  const record = await space.record();
+  assertEquals(record?.verdict, "rejected");
+  assertMatch(record?.cause ?? "", /unknown option 'no-dcos'/);
 });
 
 test("a device that is not subscribed also undoes settings that stop apt", async (space) => {

@@ -78,10 +78,12 @@ test("the example's grants work when saved on Windows, and a later version withd
   assertEquals(JSON.parse(space.read(`${CONFIG}/support.json`)), { exec: false, ports: [] });
 });
 
-test("binary files, an application's data and valid settings of apt arrive unchanged", async (space) => {
+test("binary files, an application's data and valid settings of apt and dpkg arrive unchanged", async (space) => {
   const files = {
     "etc/apt/keyrings/vendor.gpg": "\0\r\n",
     "etc/apt/apt.conf.d/50release": 'APT::Default-Release "bookworm";\n',
+    "etc/dpkg/dpkg.cfg.d/docs": "path-exclude=/usr/share/doc/*\n",
+    "etc/dpkg/dpkg.cfg.d/README.md": "dpkg ignores this file\n",
     "srv/prices.csv": "tea,3\r\n",
   };
   for (const [path, text] of Object.entries(files)) space.write({ [`settings/files/${path}`]: text });
@@ -157,6 +159,22 @@ test("a device that is taken off the list keeps Debian 13's suites, and keeps th
   assertEquals([space.read(SOURCES), space.has(PIN)], [debian13, false]);
 });
 
+test("the pin against a mail server forbids Debian 13's gpg-wks-server, but not a patch for Debian 12's", async (space) => {
+  space.write({ "settings/debian-13-devices": "till-1", "apt.conf": `Dir "${space.folder}/device/";\n` });
+  await space.install();
+  for (const [suite, candidate] of [["bookworm", "2"], ["bookworm-security", "2"], ["trixie", "(none)"]]) {
+    const lists = `device/var/lib/apt/lists/mirror.example_dists_${suite}`;
+    space.write({
+      [SOURCES]: `deb [arch=all] http://mirror.example ${suite} main\n`,
+      [`${lists}_Release`]: `Codename: ${suite}\n`,
+      [`${lists}_main_binary-all_Packages`]: "Package: gpg-wks-server\nVersion: 2\nArchitecture: all\n",
+    });
+    const env = { APT_CONFIG: `${space.folder}/apt.conf`, LC_ALL: "C" };
+    const args = ["policy", "gpg-wks-server", "-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache="];
+    assertStringIncludes(await runProgram("apt-cache", args, { env }), `Candidate: ${candidate}\n`, suite);
+  }
+});
+
 test("a device that has exim4 gets no pin against it", async (space) => {
   const exim = "Package: exim4-base\nStatus: install ok installed\nVersion: 4\nArchitecture: all\n";
   space.write({ "settings/debian-13-devices": "till-1", "device/var/lib/dpkg/status": exim });
@@ -182,6 +200,7 @@ test("the build refuses a mistake in one line, and publishes nothing", async (sp
     ["files/etc/apt/sources.list.d/a.sources", "Types: deb\n", "etc/apt/sources.list.d/a.sources"],
     ["files/etc/apt/apt.conf.d/50retries", 'Acquire::Retries "3"\n', "etc/apt/apt.conf.d/50retries"],
     ["files/etc/apt/preferences.d/pin", "Pin: version *\n", "etc/apt/preferences.d/pin"],
+    ["files/etc/dpkg/dpkg.cfg.d/docs", "# why\nno-dcos\n", "dpkg.cfg.d/docs: line 2: unknown option 'no-dcos'"],
     ["grants.txt", "", "cannot use settings/grants.txt"],
     ["control", "Depends: one two", "'Depends' field"],
   ] as const;

@@ -226,6 +226,7 @@ export class Workspace {
     const env = {
       PATH: `${folder}/bin:${Deno.env.get("PATH")}`,
       TMPDIR: `${folder}/tmp`,
+      HOME: `${folder}/device/root`,
       DPKG_ROOT: `${folder}/device`,
       WORKSPACE: folder,
     };

@@ -46,7 +46,7 @@ inspect_unpack() {
   # shellcheck disable=SC2016 # dpkg's own variables
   unpacked=$(query_dpkg --show --showformat='${db:Status-Status} ${Version}' "$NAME") || :
   case ${unpacked% *} in '' | not-installed | config-files | half-installed) unpacked=none ;; esac
-  if [ "$unpacked" != none ] && dpkg --compare-versions "${unpacked#* }" eq "$version"; then
+  if [ "$unpacked" != none ] && is_recorded_version "${unpacked#* }"; then
     save_new_files
     boots=0
     fire UnpackWasWhole

@@ -76,22 +76,55 @@ own_hooks() {
 
 run_own_hooks() {
   own_hooks "$1" | while IFS= read -r hook; do
-    timeout "$TRIAL_SECONDS" sh -c "$hook" </dev/null >&2 9<&- || { echo "a $1 hook of the settings fails" && exit 1; }
+    timeout "$TRIAL_SECONDS" sh -c "$hook" </dev/null >&2 9<&- || { echo "the settings' $1 hook fails" && exit 1; }
   done
 }
 
-# A Post-Invoke hook may have to undo what its Pre-Invoke hook did. A task ignores its failure.
 do_own_hooks_succeed() {
-  for hook_step in APT::Update DPkg; do
-    run_own_hooks "$hook_step::Pre-Invoke" || return 1
-    [ -z "$(own_hooks "$hook_step::Pre-Invoke")" ] || run_own_hooks "$hook_step::Post-Invoke" >&2 || :
-  done
+  between_own_hooks APT::Update true && run_own_hooks APT::Install::Pre-Invoke && between_own_hooks DPkg run_own_plan_hooks
 }
+
+# between_own_hooks STEP COMMAND: a Post-Invoke hook may have to undo what its Pre-Invoke hook did. A task ignores the
+# failure of a Post-Invoke hook.
+between_own_hooks() {
+  run_own_hooks "$1::Pre-Invoke" || return 1
+  step_code=0
+  "$2" || step_code=$?
+  [ -z "$(own_hooks "$1::Pre-Invoke")" ] || run_own_hooks "$1::Post-Invoke" >&2 || :
+  return "$step_code"
+}
+
+# Each Pre-Install-Pkgs hook reads apt's plan in a format of its choice. So apt itself runs these hooks, while it pretends
+# to configure the package in an otherwise empty database.
+run_own_plan_hooks() {
+  own_hooks DPkg::Pre-Install-Pkgs | sed 's/.*/DPkg::Pre-Install-Pkgs:: "&";/' >"$work/plan-hooks"
+  [ -s "$work/plan-hooks" ] || return 0
+  mkdir -p -- "$work/plan/partial"
+  fake_status unpacked >"$work/plan/status"
+  cat - "$work/plan-hooks" >"$work/plan.conf" <<EOF
+Dir::State { status "$work/plan/status"; extended_states "$work/plan/extended_states"; Lists "$work/plan"; };
+Dir::Cache::Archives "$work/plan";
+Dir::Log { History "/dev/null"; Terminal "/dev/null"; Planner "/dev/null"; };
+Dir::Bin::dpkg "/bin/true";
+APT::Default-Release "";
+#clear APT::Install::Pre-Invoke;
+#clear APT::Install::Post-Invoke-Success;
+#clear AptCli::Hooks;
+#clear DPkg::Pre-Invoke;
+#clear DPkg::Post-Invoke;
+#clear DPkg::Pre-Install-Pkgs;
+EOF
+  with_device_apt timeout "$TRIAL_SECONDS" apt-get install -qq -c "$work/plan.conf" </dev/null >&2 9<&- ||
+    { echo "the settings' DPkg::Pre-Install-Pkgs hook fails" && return 1; }
+}
+
+# fake_status STATE: prints a database of dpkg that has only the settings, in a version that is older than any other.
+fake_status() { printf 'Package: %s\nStatus: install ok %s\nArchitecture: all\nVersion: 0~\n' "$NAME" "$1"; }
 
 # Whether a pin keeps every version in the fleet's repository from replacing an older one. It reads the lists that
 # reaches_repository has fetched.
 are_settings_pinned_out() {
-  printf 'Package: %s\nStatus: install ok installed\nArchitecture: all\nVersion: 0~\n' "$NAME" >"$work/status"
+  fake_status installed >"$work/status"
   set -- apt-cache policy "$NAME" -c "$work/apt.conf" -o Dir::State::status="$work/status" -o APT::Default-Release=
   with_device_apt "$@" | grep -qx ' *Candidate: 0~' || return 1
   # A repository without any settings gives the same answer.

@@ -71,6 +71,10 @@ begin_record() {
   undone_at=0 tries=0
 }
 
+# is_recorded_version VERSION: dpkg prints a version without the epoch 0. It cannot make the comparison itself, because
+# it refuses every command once the settings have brought a mistake into its configuration.
+is_recorded_version() { [ "$1" = "${version#0:}" ]; }
+
 read_record() {
   # The record was written in the boot with the id $boot. The guard began its work in that boot at the uptime $started.
   state=accepted boot='' started=0
