@@ -61,6 +61,7 @@ copy_files() {
   check_certificates
   check_text_files
   check_apt_files
+  check_pin_names
   check_dpkg_files
   check_support_file
   check_sudoers
@@ -143,6 +144,17 @@ check_apt_files() {
   # The tree has no package lists, so apt would reject any default release.
   problem=$(APT_CONFIG=$work/apt.conf apt-cache -o Dir::Cache="$work" -o APT::Default-Release= policy 2>&1) ||
     die "apt cannot read $folder/files: $(printf '%s' "$problem" | sed -n "s,$tree/,,g; s/^E: //p" | head -n 1)"
+  problem=$(printf '%s\n' "$problem" | sed -n 's/^W: Did not understand pin type //p' | head -n 1)
+  [ -z "$problem" ] || die "cannot use a pin in $folder/files/etc/apt: Pin must begin with version, release or origin, not \"$problem\""
+}
+
+# A pin that apt ignores would let a bad package through. A file that is named after a version has such a name.
+check_pin_names() {
+  for path in "$tree"/etc/apt/preferences.d/*; do
+    grep -qsi '^Pin:' "$path" || continue
+    case ${path##*/} in *.md | *.disabled) continue ;; *[!A-Za-z0-9_:.-]*) ;; *.pref) continue ;; *.*) ;; *) continue ;; esac
+    die "cannot use $folder/files/${path#"$tree/"}: apt would ignore it; name it NAME.pref, with only letters, digits and _:.-"
+  done
 }
 
 # dpkg refuses every command if its configuration has a mistake. The guard of 0.4.0 then accepts the version that replaces

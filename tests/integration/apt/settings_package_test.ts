@@ -6,6 +6,7 @@ import { runProgram } from "../../../testing/run_program.ts";
 import { CONFIG, DEBIAN_12, PIN, SOURCES, test, withWorkspace } from "./workspace.ts";
 
 const HOST_FILE = "etc/systemd/journald.conf.d/50-fleet-settings.conf";
+const WPA_PIN = "Package: src:wpa\nPin: version 2.10\nPin-Priority: -1\n";
 
 test("the example as shipped brings its file and its package, and leaves grants and sources alone", async (space) => {
   space.write({ [`device/${HOST_FILE}`]: "by hand", [`${CONFIG}/allowed-devices`]: "/dev/snd\n" });
@@ -82,6 +83,8 @@ test("binary files, an application's data and valid settings of apt and dpkg arr
   const files = {
     "etc/apt/keyrings/vendor.gpg": "\0\r\n",
     "etc/apt/apt.conf.d/50release": 'APT::Default-Release "bookworm";\n',
+    "etc/apt/preferences.d/wpa": WPA_PIN,
+    "etc/apt/preferences.d/wpa-2.10.pref": WPA_PIN,
     "etc/dpkg/dpkg.cfg.d/docs": "path-exclude=/usr/share/doc/*\n",
     "etc/dpkg/dpkg.cfg.d/README.md": "dpkg ignores this file\n",
     "srv/prices.csv": "tea,3\r\n",
@@ -200,6 +203,9 @@ test("the build refuses a mistake in one line, and publishes nothing", async (sp
     ["files/etc/apt/sources.list.d/a.sources", "Types: deb\n", "etc/apt/sources.list.d/a.sources"],
     ["files/etc/apt/apt.conf.d/50retries", 'Acquire::Retries "3"\n', "etc/apt/apt.conf.d/50retries"],
     ["files/etc/apt/preferences.d/pin", "Pin: version *\n", "etc/apt/preferences.d/pin"],
+    ["files/etc/apt/preferences.d/wpa", WPA_PIN.replace("version ", ""), 'version, release or origin, not "2.10"'],
+    ["files/etc/apt/preferences.d/wpa-2.10", WPA_PIN, "preferences.d/wpa-2.10: apt would ignore it"],
+    ["files/etc/apt/preferences.d/wpa+1.pref", WPA_PIN, "preferences.d/wpa+1.pref: apt would ignore it"],
     ["files/etc/dpkg/dpkg.cfg.d/docs", "# why\nno-dcos\n", "dpkg.cfg.d/docs: line 2: unknown option 'no-dcos'"],
     ["grants.txt", "", "cannot use settings/grants.txt"],
     ["control", "Depends: one two", "'Depends' field"],
