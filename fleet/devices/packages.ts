@@ -78,6 +78,7 @@ export function parsePackageQuery(text: string): PackageQuery | null {
 export function whyUnanswerable({ name }: PackageQuery, reported: PackageVersions): string | undefined {
   if (reported.size === 0) return `no device has reported whether it has ${name}`;
   if (reported.values().some((versions) => versions.length > 0)) return undefined;
+  if (name === SETTINGS_PACKAGE) return `no device has installed ${name} yet; a task installs it`;
   return `no source package is named ${name} on the ${counted(reported.size, "device")} with a report; ` +
     "use the source's name, such as openssl for libssl3";
 }

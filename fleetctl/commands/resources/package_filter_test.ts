@@ -133,3 +133,8 @@ Deno.test("--package marks the devices that have undone the settings that they l
   const other = await ask(fleet, "openssl");
   assertEquals(`${other.err}${other.out}`.includes("undone"), false);
 });
+
+Deno.test("--package does not take the settings for a mistyped name while no device has them", async () => {
+  const { err } = await ask(await shop(), "harmony-fleet-settings");
+  assertStringIncludes(err, "no device has installed harmony-fleet-settings yet");
+});
