@@ -119,7 +119,11 @@ const DOWNLOADING: State = {
     touched: true,
     summary: withFallback(run.summary, fallback),
   }),
-  StepFailed: fail,
+  // The summary has the plan's counts, but dpkg has not run for that plan.
+  StepFailed: (ledger, event) => {
+    const summary = withoutPlan(ledger.run.summary);
+    return fail({ ...ledger, run: { ...ledger.run, summary } }, event);
+  },
 };
 
 const INSTALLING_SETTINGS: State = {
@@ -244,6 +248,11 @@ function fail({ run }: LedgerWithRun, event: Extract<SystemEvent, { kind: "StepF
   const { failure, fallback, changed, startsTrial } = event;
   const summary = withFallback({ ...run.summary, ...changed }, fallback);
   return { phase: startsTrial ? "rebooting" : "failed", failure, summary };
+}
+
+function withoutPlan(summary: SystemUpgradeSummary): SystemUpgradeSummary {
+  const counts = { upgraded: undefined, installed: undefined, removed: undefined, downloadedBytes: undefined };
+  return defined({ ...summary, ...counts });
 }
 
 function withFallback(summary: SystemUpgradeSummary, fallback?: FallbackState): SystemUpgradeSummary {

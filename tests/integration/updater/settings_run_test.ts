@@ -70,7 +70,7 @@ testWithApt("settings that dpkg or the updater refuses stop no patch, and the ta
     [{}, undefined],
     [{ files: refusing }, /installed: no room for a copy$/],
     [{ fields: "Depends: chrony" }, /installed: they would remove systemd-timesyncd,/],
-    [{ fields: "Depends: typo" }, /Depends: typo but it is not installable$/],
+    [{ fields: "Pre-Depends: typo" }, / : Depends: typo but it is not installable$/],
   ] as const;
   for (const [index, [content, error]] of cases.entries()) {
     const version = `${index + 2}`;
@@ -96,6 +96,23 @@ testWithApt(
     const status = await device.task();
     assertMatch(resultOf(status), /^failed UpgradeFailed: E: Problem executing scripts DPkg::Pre-Invoke/);
     assertEquals([device.reboots, changesOf(status)], [1, ["", SETTINGS, ""]]);
+  },
+);
+
+testWithApt(
+  "a failed download keeps back the patches that the settings may pin, and counts no planned package",
+  async () => {
+    await using device = await deviceWithPatches();
+    await device.publishSettings("7", { files: PIN });
+    await Deno.remove(`${device.root}/fleet/${SETTINGS}_7_all.deb`);
+    const stopped = await device.task();
+    assertEquals([stopped.reason, await device.installed()], ["DownloadFailed", "tool=1 wifi=1"]);
+    assertEquals([...changesOf(stopped), stopped.summary?.downloadedBytes], Array(4).fill(undefined));
+
+    await device.publishSettings("8", { files: PIN });
+    await Deno.remove(`${device.root}/debian/tool_2_all.deb`);
+    const unpatched = await device.task();
+    assertEquals([unpatched.reason, device.reboots, changesOf(unpatched)], ["DownloadFailed", 1, ["", SETTINGS, ""]]);
   },
 );
 

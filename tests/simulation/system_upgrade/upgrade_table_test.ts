@@ -215,7 +215,8 @@ const SETTINGS_RUN: SystemEvent[] = [{ kind: "IndexRefreshed" }, SETTINGS_SIMULA
 Deno.test("patches that fail after the settings' run keep their reason, whether or not the reboot for the trial works", () => {
   const failed = { kind: "StepFailed", failure: APT_FAILURE, startsTrial: true } as const;
   const refused = { kind: "StepFailed", failure: upgradeFailure("RebootRefused", "inhibited") } as const;
-  const events: SystemEvent[] = [...SETTINGS_RUN, { kind: "SettingsRunEnded" }, SIMULATED, failed];
+  const patches: SystemEvent[] = [SIMULATED, { kind: "PackagesDownloaded" }, failed];
+  const events: SystemEvent[] = [...SETTINGS_RUN, { kind: "SettingsRunEnded" }, ...patches];
   const { ledger, effects } = fromRefresh(...events);
   assertEquals([effects.at(-1), ledger.run?.summary.downloadedBytes], ["Reboot", 1_024 + SIMULATED.downloadBytes]);
   const end = ["failed", "UpgradeFailed", APT_FAILURE.error];

@@ -153,6 +153,8 @@ async function leftByScript(command: string, limitS: number, memoryShort = false
   try {
     const words = args.slice(0, 3).concat(`${folder}/state`, `${limitS}`, "1", "sh", "-c", command);
     if (memoryShort) await Deno.writeTextFile(`${folder}/cat`, MEMORY_SHORT, { mode: 0o755 });
+    // The script syncs the whole file system of `/boot`, which would be that of the test's host.
+    await Deno.symlink("/bin/true", `${folder}/sync`);
     await new Deno.Command(program, { args: words, env: { PATH: `${folder}:/usr/bin:/bin` } }).output();
     const text = await Deno.readTextFile(`${folder}/state`);
     assertEquals(text.length, 64);

@@ -58,7 +58,9 @@ export function parseUnmet(output: string): string[] {
  */
 export function parseRefusal(output: string): string {
   const unmet = /^The following packages have unmet dependencies:\n((?: .*\n?)+)/m.exec(output)?.[1];
-  return (unmet ?? /^E: (.*)/m.exec(output)?.[1] ?? "").replaceAll(/\s+/g, " ").trim();
+  // The team has written `Depends`, which the build of the settings turns into `Pre-Depends`.
+  const asWritten = unmet?.replaceAll("PreDepends:", "Depends:");
+  return (asWritten ?? /^E: (.*)/m.exec(output)?.[1] ?? "").replaceAll(/\s+/g, " ").trim();
 }
 
 /**
