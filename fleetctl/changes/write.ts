@@ -15,16 +15,26 @@ import { isUnknownOutcome } from "../../fleet/ports/unknown_outcome.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { type ApplyResult, conflictError, planApply } from "./plan.ts";
 
+/**
+ * How many of one change's writes may go unanswered and be repeated. That outlasts an election in a cluster. A server
+ * that has frozen a bucket answers no write at all.
+ */
+const UNANSWERED_WRITES_MAX = 3;
+
 /** Attempts a write. Returns `unknown` if no reply came. The caller then reads again to see if the write happened. */
-export async function writeOnce<T>(write: () => Promise<T>): Promise<T | "unknown"> {
-  try {
-    return await write();
-  } catch (error) {
-    if (isUnknownOutcome(error)) {
+export type WriteAttempt = <T>(write: () => Promise<T>) => Promise<T | "unknown">;
+
+/** Returns the function that attempts the writes of one change. It throws once too many have gone unanswered. */
+export function writeAttempts(): WriteAttempt {
+  let unanswered = 0;
+  return async (write) => {
+    try {
+      return await write();
+    } catch (error) {
+      if (!isUnknownOutcome(error) || ++unanswered > UNANSWERED_WRITES_MAX) throw error;
       return "unknown";
     }
-    throw error;
-  }
+  };
 }
 
 /**
@@ -37,9 +47,10 @@ export function retryOnConflict<K extends ResourceKind, T>(
   store: ResourceStore,
   kind: K,
   name: string,
-  update: (stored: ResourceOf[K] | null) => Promise<T | "retry">,
+  update: (stored: ResourceOf[K] | null, tryWrite: WriteAttempt) => Promise<T | "retry">,
 ): Promise<T> {
-  return retryUntilWritten(verb, kind, name, async () => await update(await store.get(kind, name)));
+  const tryWrite = writeAttempts();
+  return retryUntilWritten(verb, kind, name, async () => await update(await store.get(kind, name), tryWrite));
 }
 
 /**
@@ -53,16 +64,14 @@ export function retryOverwrite<K extends ResourceKind, T>(
   store: ResourceStore,
   kind: K,
   name: string,
-  update: (stored: MaybeReadable<K> | null) => Promise<T | "retry">,
+  update: (stored: MaybeReadable<K> | null, tryWrite: WriteAttempt) => Promise<T | "retry">,
   known?: MaybeReadable<K> | null,
 ): Promise<T> {
-  return retryUntilWritten(
-    verb,
-    kind,
-    name,
-    async (attempt) =>
-      await update(attempt === 0 && known !== undefined ? known : await getOrSalvage(store, kind, name)),
-  );
+  const tryWrite = writeAttempts();
+  return retryUntilWritten(verb, kind, name, async (attempt) => {
+    const stored = attempt === 0 && known !== undefined ? known : await getOrSalvage(store, kind, name);
+    return await update(stored, tryWrite);
+  });
 }
 
 async function retryUntilWritten<T>(
@@ -93,11 +102,11 @@ export function changeFields<K extends ResourceKind>(
   fields: (stored: ResourceOf[K]) => SpecMembers<K> | null,
 ): Promise<{ readonly resource: ResourceOf[K]; readonly changed: boolean } | null> {
   let maybeWritten = false;
-  return retryOnConflict(verb, store, kind, name, async (stored) => {
+  return retryOnConflict(verb, store, kind, name, async (stored, tryWrite) => {
     if (stored === null) return null;
     const members = fields(stored);
     if (members === null) return { resource: stored, changed: maybeWritten };
-    const written = await writeOnce(() => store.changeSpec(kind, name, members, stored.metadata.resourceVersion));
+    const written = await tryWrite(() => store.changeSpec(kind, name, members, stored.metadata.resourceVersion));
     if (written === "unknown") maybeWritten = true;
     else if (written.ok) return { resource: written.resource, changed: true };
     return "retry";
@@ -118,13 +127,13 @@ export function applyInput(
   const { kind, name } = input;
   const { generation: _generation, resourceVersion: _resourceVersion, ...unconditional } = input;
   let maybeWritten: ApplyResult | undefined;
-  return retryOverwrite("apply", store, kind, name, async (stored) => {
+  return retryOverwrite("apply", store, kind, name, async (stored, tryWrite) => {
     // An earlier attempt might have succeeded although its reply was lost. If the resource now matches the document,
     // return that attempt's result. Otherwise we could report a conflict with our own write.
     if (maybeWritten && planApply(unconditional, stored).result.action === "unchanged") return maybeWritten;
     const { wanted, result } = planApply(input, stored);
     if (result.action === "unchanged") return result;
-    const written = await writeOnce(() =>
+    const written = await tryWrite(() =>
       stored === null ? store.create(kind, wanted) : store.replace(kind, wanted, stored.metadata.resourceVersion)
     );
     if (written === "unknown") maybeWritten = result;

@@ -88,3 +88,17 @@ Deno.test("applyInput() rereads after an unanswered write, and repeats it only i
     assertEquals([stored?.spec.groups, stored?.metadata.generation], [["other"], 2], lost);
   }
 });
+
+Deno.test("applyInput() repeats three unanswered writes, and then reports the silence and not a conflict", async () => {
+  const { store } = await MemoryFleet.open();
+  const silentFor = (writes: number): ResourceStore => ({
+    ...contended(store, 0),
+    create(kind, input) {
+      if (writes-- > 0) throw new FleetError("Cannot write: no answer", { code: "E_BUS_UNKNOWN_OUTCOME" });
+      return store.create(kind, input);
+    },
+  });
+  const error = await assertRejects(() => applyInput(silentFor(4), INPUT), FleetError);
+  assertEquals(error.code, "E_BUS_UNKNOWN_OUTCOME");
+  assertEquals((await applyInput(silentFor(3), INPUT)).action, "created");
+});

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { runBatch } from "../../changes/batch.ts";
-import { retryOnConflict, writeOnce } from "../../changes/write.ts";
+import { retryOnConflict } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { type NamedResources, namedResources } from "../../arguments.ts";
 import { addApprove } from "./device_approve.ts";
@@ -70,11 +70,11 @@ async function confirmDeviceCommand({ names }: NamedResources, context: CommandC
 
 /** Sets a device's `spec.confirmedAt` to now. Returns whether the device exists. */
 function confirm(name: string, fleet: FleetAccess): Promise<boolean> {
-  return retryOnConflict("confirm", fleet.store, "Device", name, async (device) => {
+  return retryOnConflict("confirm", fleet.store, "Device", name, async (device, tryWrite) => {
     if (device === null) return false;
     const confirmedAt = new Date(fleet.nowMs()).toISOString();
     const { resourceVersion } = device.metadata;
-    const written = await writeOnce(() => fleet.store.changeSpec("Device", name, { confirmedAt }, resourceVersion));
+    const written = await tryWrite(() => fleet.store.changeSpec("Device", name, { confirmedAt }, resourceVersion));
     // Confirming twice is harmless, so an unanswered write is simply repeated.
     return written !== "unknown" && written.ok ? true : "retry";
   });

@@ -16,7 +16,7 @@ import { parseResourceName } from "../../arguments.ts";
 import { reviewChange } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions, requireConfirmation } from "../../changes/question.ts";
-import { retryOnConflict, writeOnce } from "../../changes/write.ts";
+import { retryOnConflict } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
@@ -104,9 +104,9 @@ async function replaceCommand(
   // Copy the device-specific secrets before the new device joins the groups. Otherwise its containers would first start
   // with the secret values that are set for the whole group.
   for (const secret of kept) await copySecretTo(secret, to, context);
-  await retryOnConflict("configure", store, "Device", to, async (stored) => {
+  await retryOnConflict("configure", store, "Device", to, async (stored, tryWrite) => {
     const input = buildSuccessor(old, to, stored);
-    const written = await writeOnce(() =>
+    const written = await tryWrite(() =>
       stored === null ? store.create("Device", input) : store.replace("Device", input, stored.metadata.resourceVersion)
     );
     return written !== "unknown" && written.ok ? true : "retry";

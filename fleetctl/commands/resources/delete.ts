@@ -9,7 +9,7 @@ import { isFleetError } from "../../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { isTerminalRun } from "../../../contracts/tasks/task_run.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
-import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../../../fleet/ports/resource_store.ts";
+import type { ResourceOf, ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { openRunName } from "../../../fleet/schedules/schedule_plan.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
@@ -19,7 +19,7 @@ import { runBatch } from "../../changes/batch.ts";
 import { reviewChange } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
-import { writeOnce } from "../../changes/write.ts";
+import { writeAttempts } from "../../changes/write.ts";
 import { reportNotFound } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 
@@ -142,8 +142,9 @@ async function exists(store: ResourceStore, kind: ResourceKind, name: string): P
 export async function deleteResource(store: ResourceStore, kind: ResourceKind, name: string): Promise<boolean> {
   // Delete whichever `resourceVersion` is stored. Otherwise a status write by `fleet-operator` could cause a conflict.
   const remove = () => store.delete(kind, name);
+  const tryWrite = writeAttempts();
   for (let attempt = 0;; attempt++) {
-    const result = await (attempt < CONFLICT_RETRIES_MAX ? writeOnce(remove) : remove());
+    const result = await tryWrite(remove);
     if (result === "unknown") continue;
     if (!result.ok && result.why === "conflict") throw conflictError("delete", kind, name, "it changed concurrently");
     // If a retry finds no resource, assume that an earlier attempt deleted it and only the reply was lost.

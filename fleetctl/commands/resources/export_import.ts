@@ -32,7 +32,7 @@ import { type FleetState, inWriteOrder, mustFollow } from "../../changes/plan.ts
 import { PLACEHOLDER_METADATA } from "../../changes/preview.ts";
 import type { ChangeOptions } from "../../changes/question.ts";
 import { deletedNames, previewTakeover, reviewTakeover } from "../../changes/takeover_review.ts";
-import { retryOverwrite, writeOnce } from "../../changes/write.ts";
+import { retryOverwrite } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import {
   exportedItem,
@@ -298,8 +298,8 @@ function importKind(kind: ResourceKind, items: readonly MovedResource[], done: (
 
 async function importOne<K extends ResourceKind>(store: ResourceStore, item: MovedResource<K>): Promise<void> {
   const { kind, name } = item;
-  await retryOverwrite("import", store, kind, name, async (stored) => {
-    const result = await writeOnce(async () => {
+  await retryOverwrite("import", store, kind, name, async (stored, tryWrite) => {
+    const result = await tryWrite(async () => {
       const written = stored === null
         ? await store.create(kind, item)
         : await store.replace(kind, prepareReplacement(stored, item), stored.metadata.resourceVersion);

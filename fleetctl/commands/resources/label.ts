@@ -25,7 +25,7 @@ import { runBatch } from "../../changes/batch.ts";
 import { reviewChange } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
-import { retryOnConflict, writeOnce } from "../../changes/write.ts";
+import { retryOnConflict } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
@@ -151,10 +151,10 @@ function applyLabelEdits(resource: Resource, { edits, overwrite }: LabelOptions)
 
 /** Writes the label edits to one resource. Returns whether the resource still exists. */
 function write(store: ResourceStore, name: string, options: LabelOptions): Promise<boolean> {
-  return retryOnConflict("label", store, options.kind, name, async (stored) => {
+  return retryOnConflict("label", store, options.kind, name, async (stored, tryWrite) => {
     if (stored === null) return false;
     const { labels = {}, resourceVersion } = applyLabelEdits(stored, options).metadata;
-    const written = await writeOnce(() => store.replaceLabels(options.kind, name, labels, resourceVersion));
+    const written = await tryWrite(() => store.replaceLabels(options.kind, name, labels, resourceVersion));
     return written !== "unknown" && written.ok ? true : "retry";
   });
 }

@@ -32,7 +32,7 @@ import {
   willAsk,
 } from "../../changes/question.ts";
 import { type RolloutStart, startLines, whyStopped } from "../../changes/rollout_preview.ts";
-import { changeFields, retryOnConflict, writeOnce } from "../../changes/write.ts";
+import { changeFields, retryOnConflict } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { indentLines, renderDescription } from "../../render/description.ts";
 import { yamlStream } from "../../render/output.ts";
@@ -264,17 +264,23 @@ async function proceedCommand(
     if (dryRun) return await report(`(dry run) would proceed ${effect}`, lines);
     await confirmChange(`Proceed ${effect}?`, lines, terminal);
   }
-  return await retryOnConflict("proceed with", store, kind, name, async (stored): Promise<ExitCode | "retry"> => {
-    if (stored === null) return await reportNotFound(kind, name, context);
-    if (stored.spec.acknowledgedHold !== hold.id) {
-      if (stored.status?.rollout?.hold?.id !== hold.id) {
-        throw conflictError("proceed with", kind, name, "its hold has changed");
+  return await retryOnConflict(
+    "proceed with",
+    store,
+    kind,
+    name,
+    async (stored, tryWrite): Promise<ExitCode | "retry"> => {
+      if (stored === null) return await reportNotFound(kind, name, context);
+      if (stored.spec.acknowledgedHold !== hold.id) {
+        if (stored.status?.rollout?.hold?.id !== hold.id) {
+          throw conflictError("proceed with", kind, name, "its hold has changed");
+        }
+        const written = await tryWrite(() => store.changeSpec(kind, name, fields, stored.metadata.resourceVersion));
+        if (written === "unknown" || !written.ok) return "retry";
       }
-      const written = await writeOnce(() => store.changeSpec(kind, name, fields, stored.metadata.resourceVersion));
-      if (written === "unknown" || !written.ok) return "retry";
-    }
-    return await report(`proceeds ${effect}${paused}`);
-  });
+      return await report(`proceeds ${effect}${paused}`);
+    },
+  );
 }
 
 /**

@@ -45,7 +45,7 @@ import { groupsOf, misspelledGroups } from "../../changes/misspelled_groups.ts";
 import { byName, conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
 import { offlineCanariesText, previewRun, renderTaskPreview } from "../../changes/task_preview.ts";
-import { writeOnce } from "../../changes/write.ts";
+import { writeAttempts } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { renderTable } from "../../render/table.ts";
 import { note, say, withProgress } from "../../render/terminal.ts";
@@ -186,7 +186,8 @@ export async function taskRunCommand(
  * @throws {FleetError} `E_CONFLICT` if the name is taken
  */
 export async function createTask(store: ResourceStore, name: string, spec: TaskRunSpec): Promise<void> {
-  const written = await writeOnce(() => store.create("TaskRun", { name, labels: {}, spec }));
+  const tryWrite = writeAttempts();
+  const written = await tryWrite(() => store.create("TaskRun", { name, labels: {}, spec }));
   if (written !== "unknown") {
     if (written.ok) return;
     throw nameTakenError(name);
