@@ -68,6 +68,8 @@ export const LONG_TESTS: readonly string[] = [
   "tests/conformance/bus_nats_test.ts",
   "tests/integration/nats/cut_points_test.ts",
   "tests/integration/cluster/cut_off_test.ts",
+  "tests/integration/cluster/frozen_replica_test.ts",
+  "tests/integration/control_plane/busy_backup_test.ts",
   "tests/simulation/fleet/stack_crashes_test.ts",
   "tests/simulation/fleet/fleet_model_test.ts",
   "tests/simulation/fleet/window_model_test.ts",

@@ -41,8 +41,8 @@ control_install() {
   choose_backup_dir
   choose_form fleetctl "$LIBRARY/fleetctl" "$root$LIBRARY/fleetctl"
   stage_control_programs
-  [ -z "$restore_from" ] || verify_archives
   choose_nats
+  [ -z "$restore_from" ] || verify_archives
   # A fleet with passwords may stay on a server that is too old for a callout.
   is_too_old_for_callout || init_options=$(printf '%s\n' "$init_options" --join-tokens)
   # Finds invalid options before anything has changed.
@@ -506,10 +506,6 @@ note_backups() {
 
 # Checks the backup and this server, and unpacks the keys into the work folder. Changes nothing.
 open_backup() {
-  # On an empty server, nats-1 may exist as the mount point of a data disk. If the operator runs despite the mark,
-  # someone has finished the restore by hand.
-  [ ! -e "$root$STATE/nats-1/jetstream" ] || { [ -e "$root$RESTORE_MARK" ] && is_stopped fleet-operator.service; } ||
-    die "refused: this server has a fleet's data; use 'fleetctl nats restore --replace', or stop fleet-nats and move $STATE/nats-1/jetstream away"
   choose_backup
   require_plain_files "$restore_from"
   keys=$work/harmony-control
@@ -529,10 +525,26 @@ open_backup() {
   [ -f "$keys/ca/key.pem" ] ||
     die "cannot use $restore_from: it has no keys, so no device would trust this server; first copy the old $CONFIG here"
   [ ! -d "$keys/nats-2" ] || die "cannot use $restore_from: it has the keys of a cluster; use 'fleetctl nats restore'"
-  [ -f "$root$CONFIG/ca/key.pem" ] && [ ! -s "$root$RESTORE_MARK" ] || return 0
-  cmp -s -- "$keys/ca/key.pem" "$root$CONFIG/ca/key.pem" || die "refused: $CONFIG has the keys of another fleet; move that folder away"
-  # Only the data was lost. The backup's logins may be older than this server's.
-  keys=$root$CONFIG
+  if [ -f "$root$CONFIG/ca/key.pem" ] && [ ! -s "$root$RESTORE_MARK" ]; then
+    cmp -s -- "$keys/ca/key.pem" "$root$CONFIG/ca/key.pem" || refuse_other_fleet
+    # Only the data was lost. The backup's logins may be older than this server's.
+    keys=$root$CONFIG
+  fi
+  ! has_fleet_data ||
+    die "refused: this server has a fleet's data; use 'fleetctl nats restore --replace', or stop fleet-nats and move $STATE/nats-1/jetstream away"
+}
+
+# `fleetctl nats restore` is no way out here, because it would leave the other fleet's CA, which no device trusts.
+refuse_other_fleet() {
+  ! has_fleet_data ||
+    die "refused: this server has the keys and data of another fleet; stop its services, and move $CONFIG and $STATE/nats-1/jetstream away"
+  die "refused: $CONFIG has the keys of another fleet; move that folder away"
+}
+
+# Whether NATS has data other than that of an unfinished restore. On an empty server, nats-1 may exist as the mount
+# point of a data disk. If the operator runs despite the mark, someone has finished the restore by hand.
+has_fleet_data() {
+  [ -e "$root$STATE/nats-1/jetstream" ] && ! { [ -e "$root$RESTORE_MARK" ] && is_stopped fleet-operator.service; }
 }
 
 # Sets restore_from to the backup that it names, or to the newest one in it. Only the named path may be a link.
@@ -553,7 +565,7 @@ require_plain_files() {
 }
 
 verify_archives() {
-  FLEET_DENO=$(current_deno) "$fleetctl_now" nats __verify-archives "$restore_from" </dev/null >"$work/output" 2>&1 ||
+  FLEET_DENO=$(current_deno) "$fleetctl_now" nats __verify-archives "$restore_from" "$nats_version" </dev/null >"$work/output" 2>&1 ||
     die "$(init_failure)"
 }
 

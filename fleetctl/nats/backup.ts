@@ -189,11 +189,11 @@ export async function restoreEffect(core: BusCore, folder: Folder, options: Rest
   return joined([isDeleting ? deletion : undefined, options.withIntents ? removal : undefined], ", and ");
 }
 
-/** Says why this server is too old to restore a backup. Undefined if it is not. */
-export async function whyServerIsTooOld(core: BusCore, folder: Folder): Promise<string | undefined> {
+/** Says why a server of this version is too old to restore a backup. Undefined if it is not. */
+export async function whyServerIsTooOld(version: string | undefined, folder: Folder): Promise<string | undefined> {
   for (const { name, sha256 } of readManifest(folder)?.buckets ?? []) {
     if (sha256 === undefined) continue;
-    const problem = await findFormatProblem(core, () => chunksOf(folder, name));
+    const problem = await findFormatProblem(version, () => chunksOf(folder, name));
     if (problem !== undefined) return problem;
   }
   return undefined;
@@ -248,22 +248,29 @@ export async function restore(
   const existing = await bucketsToDelete(core, options);
   await requireNobodyWatching(core);
   const { keys, revoked } = existing.has(BUCKETS.logins) ? await lockedOutIn(core, warn) : NOBODY;
+  if (await readRestoreHold(core) === "restoring") {
+    await warn(
+      "the unfinished restore may have lost revocations made since the backup; 'fleetctl device revoke' lists the rest",
+    );
+  }
   await setRestoreHold(core, "restoring", replicas);
   for (const name of existing.keys()) {
     await core.apiCall(`${API_PREFIX}.STREAM.DELETE.${streamName(name)}`, null, `delete bucket ${name}`);
   }
-  for (const stream of streams) {
+  // The lockouts now exist only in this process, and an interruption would lose them. So the logins come first.
+  const logins = streams.filter(({ bucket }) => bucket === BUCKETS.logins);
+  for (const stream of new Set([...logins, ...streams])) {
     const { archive, bucket, config, filledWhen } = stream;
+    let outcome = `empty until ${filledWhen}`;
     if (archive === undefined) {
       await core.apiCall(`${API_PREFIX}.STREAM.CREATE.${config.name}`, config, `create bucket ${bucket}`);
-      await onBucket(bucket, `empty until ${filledWhen}`);
     } else {
-      await onBucket(bucket, entryCountText(await restoreArchive(core, stream, archive(), reports)));
+      outcome = entryCountText(await restoreArchive(core, stream, archive(), reports));
     }
+    if (bucket === BUCKETS.logins) await secureLogins(core, { keys, revoked }, warn);
+    await onBucket(bucket, outcome);
   }
-  if (buckets.some(({ name }) => name === BUCKETS.logins)) {
-    await secureLogins(core, { keys, revoked }, warn);
-  } else if (revoked.length > 0) {
+  if (logins.length === 0 && revoked.length > 0) {
     await warn(`this backup forgets all revocations; revoke again: ${revoked.map(({ name }) => name).join(" ")}`);
   }
   // The record is about the old server's backup timer. If this server has a timer, that timer writes a new record.

@@ -186,17 +186,16 @@ async function tryStream(core: BusCore, stream: RestoredStream, onProgress: Rehe
 }
 
 async function requireKnownFormat(core: BusCore, { archive, bucket }: RestoredStream): Promise<void> {
-  const problem = archive && await findFormatProblem(core, archive);
+  const problem = archive && await findFormatProblem(core.serverInfo?.version, archive);
   if (problem !== undefined) throw new FleetError(`Cannot restore ${bucket}: ${problem}`, { code: "E_BUS_REJECTED" });
 }
 
-/** Says why this server is too old for an archive. Undefined if it knows the archive's format. */
+/** Says why a server of this version is too old for an archive. Undefined if it knows the archive's format. */
 export async function findFormatProblem(
-  core: BusCore,
+  version: string | undefined,
   archive: () => AsyncIterable<Uint8Array>,
 ): Promise<string | undefined> {
-  const version = core.connection.info?.version ?? "";
-  if (!/^2\.1[0-4]\./.test(version)) return undefined;
+  if (!/^2\.1[0-4]\./.test(version ?? "")) return undefined;
   for await (const chunk of archive()) {
     if (!hasEntries(chunk)) return undefined;
     return `the backup needs nats-server 2.15 or newer, and this server is ${version}`;

@@ -156,7 +156,7 @@ ${LEFT_OUT} On a new server, put those back too.
 /** Warns of what would make this server refuse an intact backup. */
 async function warnOfObstacles(core: BusCore, folder: Folder, warn: (text: string) => Promise<void>): Promise<void> {
   if (await isAnybodyWatching(core)) await warn(`${STILL_CONNECTED}; stop them before you restore`);
-  const tooOld = await whyServerIsTooOld(core, folder);
+  const tooOld = await whyServerIsTooOld(core.serverInfo?.version, folder);
   if (tooOld !== undefined) await warn(`the restore would fail: ${printable(tooOld)}`);
 }
 

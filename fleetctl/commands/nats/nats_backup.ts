@@ -12,7 +12,7 @@ import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { printable } from "../../../lib/printable.ts";
 import { type ConnectionSettings, secretFileOf } from "../../connection/settings.ts";
-import { backUp, verifiedManifest } from "../../nats/backup.ts";
+import { backUp, verifiedManifest, whyServerIsTooOld } from "../../nats/backup.ts";
 import { requireNoBrokenLink } from "../../nats/backup_folder.ts";
 import { type Keys, overheadBytes, readKeys, saveKeys } from "../../nats/backup_keys.ts";
 import { bytesReservedOn, rotateBackups } from "../../nats/backup_rotation.ts";
@@ -60,12 +60,19 @@ export function addBackup(nats: Command, runner: CommandRunner): void {
         backupCommand(core, settings, { ...options, folder: new Folder(path) }, runner.world)
       )
     );
-  nats.command("__verify-archives", { hidden: true }).argument("<folder>").action(async (path) => {
-    await runner.runInterruptibly(() => verifiedManifest(new Folder(path)));
-  });
+  nats.command("__verify-archives", { hidden: true }).argument("<folder>").argument("[version]")
+    .action((path, version) => runner.runInterruptibly(() => verifyArchives(new Folder(path), version)));
   nats.command("__record-backup", { hidden: true }).argument("<stamp>").action((path) =>
     runner.runOnServer(async (core) => writeBackupRecord(new NatsBus(core), await readBackupStamp(path)))
   );
+}
+
+/** Checks for the installer that a backup is intact, and that the nats-server of this version can restore it. */
+async function verifyArchives(folder: Folder, version: string | undefined): Promise<void> {
+  await verifiedManifest(folder);
+  const tooOld = await whyServerIsTooOld(version, folder);
+  if (tooOld === undefined) return;
+  throw folder.unusableError("", `${tooOld}; name the release's runtime/ARCH/nats-server with --nats-binary`);
 }
 
 function count(value: string): number {

@@ -56,9 +56,9 @@ export async function refuses(
 }
 
 /** Writes a backup without keys, whose only archive matches its checksum. */
-export async function writeBackup(world: InstallSandbox, folder: string): Promise<void> {
-  const sha256 = createHash("sha256").update("archive").digest("hex");
+export async function writeBackup(world: InstallSandbox, folder: string, archive = "archive"): Promise<void> {
+  const sha256 = createHash("sha256").update(archive).digest("hex");
   const buckets = [{ name: "task-plan", config: {}, state: {}, sha256 }];
-  await world.write(world.path(folder, "task-plan.tar.s2"), "archive");
+  await world.write(world.path(folder, "task-plan.tar.s2"), archive);
   await world.write(world.path(folder, "backup.json"), JSON.stringify({ schema: 1, createdAt: new Date(), buckets }));
 }

@@ -1,8 +1,11 @@
-import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { REVOCATIONS } from "../../../fleet/logins/records.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { restore } from "../../../fleetctl/nats/backup.ts";
+import { Folder } from "../../../fleetctl/nats/folder.ts";
 import { setRestoreHold } from "../../../lib/bus/admin/restore_hold.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../../lib/deadline.ts";
@@ -107,6 +110,29 @@ Deno.test("a damaged backup changes nothing, and an unfinished restore cannot be
   await setRestoreHold(bus.core, "restoring", 1);
   await fails(`${nats} resume`, 4, "has not finished");
   await fails(`${nats} backup ${folder}2`, 4, "has not finished");
+});
+
+Deno.test("an interrupted restore keeps later revocations, and commands name it as the cause of missing buckets", async () => {
+  await using plane = await startControlPlane();
+  const bus = await plane.connect("admin");
+  await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
+  const folder = `${plane.dir}/backup`;
+  await succeeds(`${asAdmin(plane)} nats backup ${folder}`);
+  await REVOCATIONS.write(await bus.bucket(BUCKETS.logins), "stolen", { revokedAt: new Date().toISOString() });
+  const reports = {
+    onBucket: () => Promise.reject(new Error("interrupted")),
+    onProgress() {},
+    warn: () => Promise.resolve(),
+  };
+  await assertRejects(() => restore(bus.core, new Folder(folder), { replace: true }, reports), Error, "interrupted");
+  await fails(`${asAdmin(plane)} status`, 5, "a restore has not finished");
+  await fails(
+    `${asAdmin(plane)} nats restore ${folder} --replace`,
+    0,
+    "may have lost revocations",
+    "retire them: stolen",
+  );
+  assertStringIncludes(await succeeds(`${asAdmin(plane)} device revoke`), "stolen");
 });
 
 Deno.test("a backup into a link whose target is missing names both", async () => {
