@@ -249,7 +249,7 @@ async function simulatePatches(
   return defined({
     kind: "UpgradeSimulated",
     ...countsOf(namesIn(plan)),
-    kept: group(plan.kept, Math.max(plan.keptCount, plan.kept.length)),
+    kept: keptPatches(plan),
     downloadBytes,
     rebootDue: await host.isRebootDue() || needsBoot(record),
     bootRisks: await fallback.risksOf(plan),
@@ -376,6 +376,13 @@ function failureEvent(reason: FailureReason, error: string): SystemEvent {
 function namesIn({ upgraded, installed, removed }: UpgradePlan): ChangedPackages {
   const names = (packages: UpgradePlan["upgraded"]) => packages.map(({ name }) => name);
   return { upgraded: names(upgraded), installed: names(installed), removed: names(removed) };
+}
+
+/** The settings do not count as a kept patch. Either root holds them, or the task reports them as not installed. */
+function keptPatches({ kept, keptCount }: UpgradePlan): PackageGroup {
+  const patches = kept.filter((name) => name !== SETTINGS_PACKAGE);
+  const unnamed = Math.max(0, keptCount - kept.length);
+  return group(patches, patches.length + unnamed);
 }
 
 function countsOf({ upgraded, installed, removed }: ChangedPackages): PackageCounts {

@@ -183,7 +183,7 @@ testWithApt(
       version: "7",
       offered: false,
     }]);
-    assertEquals(await device.installed(), "settings=7 tool=2");
+    assertEquals([await device.installed(), status.summary?.kept?.count], ["settings=7 tool=2", 0]);
     assertEquals((await device.updater.readSettings()).undoneSettings?.superseded, true);
   },
 );
