@@ -76,12 +76,34 @@ own_hooks() {
 
 run_own_hooks() {
   own_hooks "$1" | while IFS= read -r hook; do
-    timeout "$TRIAL_SECONDS" sh -c "$hook" </dev/null >&2 9<&- || { echo "the settings' $1 hook fails" && exit 1; }
+    run_hook "$1" "$hook" || exit 1
   done
 }
 
+# run_hook KEY COMMAND
+run_hook() { timeout "$TRIAL_SECONDS" sh -c "$2" </dev/null >&2 9<&- || { echo "the settings' $1 hook fails" && return 1; }; }
+
 do_own_hooks_succeed() {
-  between_own_hooks APT::Update true && run_own_hooks APT::Install::Pre-Invoke && between_own_hooks DPkg run_own_plan_hooks
+  between_own_hooks APT::Update true && run_own_hooks APT::Install::Pre-Invoke && between_own_hooks DPkg run_own_install_hooks
+}
+
+run_own_install_hooks() { run_own_plan_hooks && run_own_dpkg_hooks; }
+
+# Runs the hooks that the settings define in dpkg's own files. As with apt's hooks, only a failure before the step counts.
+run_own_dpkg_hooks() {
+  paths_of originals | grep -Ex '/etc/dpkg/dpkg\.cfg(\.d/[A-Za-z0-9_-]+)?|/root/\.dpkg\.cfg' |
+    while IFS= read -r path; do lines_in "$root$path" && echo; done >"$work/own.cfg"
+  grep -q '^pre-invoke' "$work/own.cfg" || return 0
+  run_dpkg_hooks pre-invoke || return 1
+  run_dpkg_hooks post-invoke >&2 || :
+}
+
+# run_dpkg_hooks OPTION: dpkg takes a value after a space or an equals sign, and drops the quotes around it.
+run_dpkg_hooks() {
+  sed -En "s/^$1[ =] *=? *//p" "$work/own.cfg" | sed -E "s/^([\"'])(.*)\\1\$/\\2/" | while IFS= read -r hook; do
+    export DPKG_HOOK_ACTION=unpack
+    run_hook "$1" "$hook" || exit 1
+  done
 }
 
 # between_own_hooks STEP COMMAND: a Post-Invoke hook may have to undo what its Pre-Invoke hook did. A task ignores the
