@@ -66,12 +66,14 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
 
   effects(status) {
     const { firstHeartbeat, summary, transitions } = status;
+    const hasPassed = status.phase === "succeeded" || hasOnlySkippedSources(status);
     return {
       bootId: firstHeartbeat?.bootId,
       hasChangedPackages: [...transitions, status].some(({ phase }) => phase === "upgrading" || phase === "rebooting"),
       hasOnlySkippedSources: hasOnlySkippedSources(status),
       isBackWithoutSettings: hasUnprovenSettings(status) && firstHeartbeat !== undefined,
       heldSettings: summary?.heldSettings?.offered ? summary.heldSettings.version : undefined,
+      hasPassedWithoutHold: hasPassed && summary?.heldSettings === undefined,
       lacksSources: summary?.withoutSources === true,
       keptPackages: summary?.kept?.count ?? 0,
     };

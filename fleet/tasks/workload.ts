@@ -62,6 +62,8 @@ export interface TaskEffects {
    * has not failed for that reason, because root holds the package.
    */
   readonly heldSettings?: string | undefined;
+  /** True if the upgrade has passed and reports no hold on the settings. An agent of 0.4.0 drops that report. */
+  readonly hasPassedWithoutHold?: boolean;
   /** Whether the device has no apt source at all. */
   readonly lacksSources?: boolean;
   /** How many packages apt kept back. Phased updates, which apt delays on purpose, are not counted. */

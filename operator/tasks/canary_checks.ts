@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeploymentBaseline } from "../../contracts/tasks/task_run.ts";
 import { isSilent } from "../../fleet/devices/health.ts";
 import { bootNumber } from "../../fleet/devices/shared_id.ts";
@@ -114,9 +115,8 @@ export class CanaryChecks {
     if (result.kind === "ignored" || result.kind === "accepted" || result.isLate) return;
     const isBack = result.kind === "succeeded" || result.isPartial || effects.isBackWithoutSettings;
     if (effects.isBackWithoutSettings) this.#backWithoutSettings++;
-    if (isBack && effects.heldSettings !== undefined) {
-      this.#heldCanary ??= { device: deviceId, version: effects.heldSettings };
-    }
+    const version = isBack ? this.#heldSettings(deviceId, effects) : undefined;
+    if (version !== undefined) this.#heldCanary ??= { device: deviceId, version };
     canary.state = isBack ? "finished" : "failed";
     canary.resultAtMs = receivedAtMs;
     this.#unchecked.set(deviceId, canary);
@@ -187,6 +187,15 @@ export class CanaryChecks {
       if (untilMs !== undefined && untilMs <= byMs) return deviceId;
     }
     return undefined;
+  }
+
+  /** The version of the settings that a canary has undone and holds, if other devices may still get that version. */
+  #heldSettings(deviceId: string, effects: TaskEffects): string | undefined {
+    if (!effects.hasPassedWithoutHold) return effects.heldSettings;
+    // Only a hold lets an upgrade pass while its settings are undone. So this finds a hold that an older agent has not
+    // reported. Such an agent does not say whether the version is still offered either, so assume that it is.
+    const info = this.#context.fleet.device(deviceId)?.documents[BUCKETS.deviceInfo]?.value;
+    return info?.updater?.undoneSettings?.version;
   }
 
   *#awaitedOn(device: string, canary: Canary, nowMs: number): Generator<AwaitedDeployment> {

@@ -255,6 +255,23 @@ for (const [title, phases, changes, task, stops] of ENDINGS) {
   });
 }
 
+Deno.test("a canary that passes with undone settings stops its task, although its older agent reports no hold", async () => {
+  for (const isUndone of [true, false]) {
+    await using world = await shop({ hasDeployment: false });
+    await applySchedule(world);
+    world.canary.hasNetwork = false;
+    await nextTick(world);
+    const infos = await world.broker.connect().bucket(BUCKETS.deviceInfo);
+    const info = JSON.parse(new TextDecoder().decode((await infos.get("canary"))?.value));
+    if (isUndone) info.updater.undoneSettings = { version: "7", verdict: "rejected", cause: "emergency mode" };
+    world.publish(BUCKETS.deviceInfo, "canary", bytesOf(info));
+    await world.run(5);
+    await reportForCanary(world, ["succeeded"], { reason: "NothingToDo", firstHeartbeat: FIRST_HEARTBEAT });
+    await world.run(320);
+    assertEquals(await progress(world), isUndone ? FAILED : "AllSucceeded, 2 released");
+  }
+});
+
 Deno.test("a canary with undecided settings spares its schedule only if its deployment recovers", async () => {
   for (const recovers of [true, false]) {
     await using world = await shop();
