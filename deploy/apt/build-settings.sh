@@ -62,6 +62,7 @@ copy_files() {
   check_text_files
   check_apt_files
   check_pin_names
+  check_pin_lines
   check_dpkg_files
   check_support_file
   check_sudoers
@@ -154,6 +155,16 @@ check_pin_names() {
     grep -qsi '^Pin:' "$path" || continue
     case ${path##*/} in *.md | *.disabled) continue ;; *[!A-Za-z0-9_:.-]*) ;; *.pref) continue ;; *.*) ;; *) continue ;; esac
     die "cannot use $folder/files/${path#"$tree/"}: apt would ignore it; name it NAME.pref, with only letters, digits and _:.-"
+  done
+}
+
+# apt silently skips a paragraph that has a priority but no Pin line, as when Version was typed in its place.
+check_pin_lines() {
+  for path in "$tree/etc/apt/preferences" "$tree"/etc/apt/preferences.d/*; do
+    case ${path##*/} in *.md | *.disabled) continue ;; esac
+    [ -f "$path" ] || continue
+    awk -v RS= '{ text = "\n" tolower($0) } text ~ /\npin-priority:/ && text !~ /\npin:/ { exit 1 }' "$path" ||
+      die "cannot use $folder/files/${path#"$tree/"}: apt would ignore a paragraph without a line such as 'Pin: version 1.2-3'"
   done
 }
 

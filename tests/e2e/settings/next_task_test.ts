@@ -44,6 +44,7 @@ const OBSTACLES: Readonly<Record<string, readonly [Files, RegExp, Boot?]>> = {
   "a mistyped option in dpkg's files": [{ [DPKG_CONF]: "no-dcos\n" }, /unknown option 'no-dcos'/],
   "a mistyped option for dpkg in apt's files": [{ [APT_CONF]: 'Dpkg::Options { "--no-dcos"; };\n' }, /--no-dcos/],
   "a failing hook in dpkg's files": [{ "etc/dpkg/dpkg.cfg.d/site": "pre-invoke=/missing\n" }, /pre-invoke hook/],
+  "a failing hook after dpkg's step": [{ "etc/dpkg/dpkg.cfg.d/site": "post-invoke=/missing\n" }, /post-invoke hook/],
   "a failing hook before dpkg": [{ [APT_CONF]: 'DPkg::Pre-Invoke { "/missing"; };\n' }, /DPkg::Pre-Invoke hook/],
   "a failing hook before a refresh": [{ [APT_CONF]: 'APT::Update::Pre-Invoke:: "false";\n' }, /Update::Pre-Invoke/],
   "a failing hook before an install": [{ [APT_CONF]: 'APT::Install::Pre-Invoke:: "false";\n' }, /Install::Pre-Invoke/],
@@ -75,7 +76,7 @@ const HARMLESS: Readonly<Record<string, Files>> = {
     [PINS]: "Package: tool\nPin: version 1\nPin-Priority: -1\n",
   },
   "a working hook in dpkg's files": {
-    "etc/dpkg/dpkg.cfg.d/site": `pre-invoke="[ $DPKG_HOOK_ACTION = unpack ]"\npost-invoke 'false'\n`,
+    "etc/dpkg/dpkg.cfg.d/site": `pre-invoke="[ $DPKG_HOOK_ACTION = unpack ]"\npost-invoke 'true'\n`,
   },
   "a default release that the device has, by another name": { [APT_CONF]: 'APT::Default-Release "oldstable";\n' },
   "a default release whose source is new": {

@@ -204,6 +204,7 @@ test("the build refuses a mistake in one line, and publishes nothing", async (sp
     ["files/etc/apt/apt.conf.d/50retries", 'Acquire::Retries "3"\n', "etc/apt/apt.conf.d/50retries"],
     ["files/etc/apt/preferences.d/pin", "Pin: version *\n", "etc/apt/preferences.d/pin"],
     ["files/etc/apt/preferences.d/wpa", WPA_PIN.replace("version ", ""), 'version, release or origin, not "2.10"'],
+    ["files/etc/apt/preferences.d/wpa", `${WPA_PIN}\n${WPA_PIN.replace("Pin: version", "Version:")}`, "without a line"],
     ["files/etc/apt/preferences.d/wpa-2.10", WPA_PIN, "preferences.d/wpa-2.10: apt would ignore it"],
     ["files/etc/apt/preferences.d/wpa+1.pref", WPA_PIN, "preferences.d/wpa+1.pref: apt would ignore it"],
     ["files/etc/dpkg/dpkg.cfg.d/docs", "# why\nno-dcos\n", "dpkg.cfg.d/docs: line 2: unknown option 'no-dcos'"],

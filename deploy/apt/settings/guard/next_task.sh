@@ -89,13 +89,11 @@ do_own_hooks_succeed() {
 
 run_own_install_hooks() { run_own_plan_hooks && run_own_dpkg_hooks; }
 
-# Runs the hooks that the settings define in dpkg's own files. As with apt's hooks, only a failure before the step counts.
+# Runs the hooks that the settings define in dpkg's own files. A failure after dpkg's step counts too, because it ends the run of apt.
 run_own_dpkg_hooks() {
   paths_of originals | grep -Ex '/etc/dpkg/dpkg\.cfg(\.d/[A-Za-z0-9_-]+)?|/root/\.dpkg\.cfg' |
     while IFS= read -r path; do lines_in "$root$path" && echo; done >"$work/own.cfg"
-  grep -q '^pre-invoke' "$work/own.cfg" || return 0
-  run_dpkg_hooks pre-invoke || return 1
-  run_dpkg_hooks post-invoke >&2 || :
+  run_dpkg_hooks pre-invoke && run_dpkg_hooks post-invoke
 }
 
 # run_dpkg_hooks OPTION: dpkg takes a value after a space or an equals sign, and drops the quotes around it.
