@@ -115,7 +115,10 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
     "fleet-operator creates the buckets; start it against this server",
     "if it is already running, your login may lack read permission; use a fleet administrator's login",
   ],
-  E_RESTORING: [EXIT.unreachable, "if it was interrupted, run 'fleetctl nats restore --replace' again"],
+  E_RESTORING: [
+    EXIT.unreachable,
+    "if it was interrupted, repeat 'install.sh --restore', or run 'fleetctl nats restore --replace'",
+  ],
   E_BUS_NO_LEADER: [
     EXIT.unreachable,
     "the NATS cluster is electing a leader, or this server is cut off from the others; try again in a minute",
