@@ -238,8 +238,8 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     const restore = ["--from", release, "--control-plane", "--restore", world.path("backups")];
     await refuses(world, restore, 1, "not a complete backup");
     await Deno.mkdir(world.device("/var/lib/harmony-control/nats-1/jetstream"));
-    await writeBackup(world, "backups");
-    await refuses(world, restore, 1, "this server has a fleet's data");
+    await writeBackup(world, "whole");
+    await refuses(world, restore.with(-1, world.path("whole")), 1, "this server has a fleet's data");
 
     await world.live([...control, "--uninstall"]);
     assert("/etc/harmony-control/ca/key.pem" in await world.tree());
