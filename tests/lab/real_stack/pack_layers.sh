@@ -40,7 +40,7 @@ chroot . python3 -c 'import encodings.idna, http.server, paho.mqtt.publish, path
 
 postgres=usr/lib/postgresql/15
 pack base etc/passwd etc/group tmp bin/sh usr/local/bin $postgres/bin/psql
-pack db $postgres/bin/postgres $postgres/bin/initdb $postgres/bin/pg_isready $postgres/lib/plpgsql.so \
+pack db $postgres/bin/postgres $postgres/bin/initdb $postgres/bin/pg_isready $postgres/bin/pg_dump $postgres/lib/plpgsql.so \
   $postgres/lib/dict_snowball.so usr/share/postgresql/15 usr/share/zoneinfo/UTC var/lib/postgresql
 pack api usr/bin/python3 usr/lib/python3*
 pack web usr/sbin/nginx var/lib/nginx
