@@ -205,7 +205,8 @@ export class LabFleet implements AsyncDisposable {
     const bounds = `TimeoutStartSec=${startTimeoutSec}s\nTimeoutStopSec=${stopTimeoutSec}s\n`;
     await this.#dropIn(AGENT, `${bounds}${options.agentDropIn ?? ""}`);
     if (options.updaterDropIn !== undefined) await this.#dropIn(UPDATER, options.updaterDropIn);
-    await device.sh(`sync && systemctl daemon-reload && systemctl start --no-block ${UPDATER} ${AGENT}`);
+    // In a container, a plain sync would also flush the disks of all other devices, and soften their power cuts.
+    await device.sh(`sync -f / && systemctl daemon-reload && systemctl start --no-block ${UPDATER} ${AGENT}`);
   }
 
   async #dropIn(unit: string, lines: string): Promise<void> {

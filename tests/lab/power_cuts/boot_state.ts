@@ -29,7 +29,7 @@ WantedBy=sysinit.target
 /** Lets a device keep its state from its next boot on. */
 export async function keepBootState({ device }: LabFleet): Promise<void> {
   await device.write(`/etc/systemd/system/${UNIT}`, LINES);
-  await device.sh(`systemctl enable --quiet ${UNIT} && sync`);
+  await device.sh(`systemctl enable --quiet ${UNIT} && sync -f /`);
 }
 
 /** What a disk held. */

@@ -39,7 +39,7 @@ export async function installCuts(lab: LabFleet, { cuts, seed }: CutRequest, not
   for (let round = 1; round <= cuts; round++) {
     const fraction = random();
     await install(lab, "--uninstall --purge");
-    await lab.device.sh("sync");
+    await lab.device.sh("sync -f /");
     const cutShort = lab.installAgain(lab.configuration);
     await new Promise((resolve) => setTimeout(resolve, fraction * setupMs));
     await lab.device.cut();

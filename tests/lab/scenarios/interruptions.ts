@@ -75,7 +75,7 @@ After=${UPDATER}
 Type=oneshot
 RemainAfterExit=yes
 ExecStart=/bin/true
-ExecStop=/bin/sh -c 'until ${refused}; do sleep 0.1; done; cp ${paths.journal} ${AT_REFUSAL}; sync'
+ExecStop=/bin/sh -c 'until ${refused}; do sleep 0.1; done; cp ${paths.journal} ${AT_REFUSAL}; sync -f /'
 TimeoutStopSec=${30 * kind.patience}s
 `,
   );

@@ -50,7 +50,7 @@ const imageWithPodman: Scenario = {
     const halfDone = `cd /var/lib/harmony-fleet/home/.config
       rm -r systemd/user /var/lib/systemd/linger/fleet-agent && chown root:root systemd`;
     for (const before of ["true", halfDone]) {
-      await device.sh(`${before}; sync`);
+      await device.sh(`${before}; sync -f /`);
       await device.cut();
       await device.boot();
       await assertSound(lab, "1.0.0");

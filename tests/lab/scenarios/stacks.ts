@@ -159,7 +159,7 @@ const lateNetwork: Scenario = {
     await device.write("/etc/resolv.conf", "");
     // The lab gives a device its address before the boot.
     await device.write("/etc/systemd/system/no-network.service", NO_NETWORK_UNIT);
-    await device.sh("systemctl enable no-network.service; sync");
+    await device.sh("systemctl enable no-network.service; sync -f /");
     await device.shutDown("reboot");
     await fleet.server.kill9();
     await device.boot();

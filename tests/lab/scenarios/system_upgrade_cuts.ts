@@ -111,7 +111,7 @@ async function round(apt: AptLab, cut: SystemCut, version: string): Promise<void
   const { device } = lab;
   await apt.repository.add(...application(version, cut.moment));
   // As on a device that has never asked for packages: nothing is there that a new index could replace.
-  await device.sh(`rm -rf /var/lib/apt/lists/*; sync; echo ${cut.moment} >${MOMENT}`);
+  await device.sh(`rm -rf /var/lib/apt/lists/*; sync -f /; echo ${cut.moment} >${MOMENT}`);
   const attempt = await apt.request();
   await cutAt(cut, apt);
   const status = await apt.ended(attempt, cut.end);
