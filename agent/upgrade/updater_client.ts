@@ -200,9 +200,9 @@ export class UpdaterMonitor {
     const { blockers, client, clock, log } = this.#options;
     const state = await client.status(SOCKET_STATUS_TIMEOUT_MS, signal);
     this.#answeredMs = clock.monotonicMs();
-    const { updaterVersion: version, packageProblem, settingsProblem, undoneSettings } = state;
+    const { updaterVersion: version, packageProblem, settingsProblem, undoneSettings, upgradeTrial } = state;
     const capabilities = state.capabilities.map((name) => name === REBOOT_REQUEST ? REBOOT_V1 : name);
-    this.#summary = defined({ version, capabilities, packageProblem, undoneSettings, settingsProblem });
+    this.#summary = defined({ version, capabilities, packageProblem, undoneSettings, settingsProblem, upgradeTrial });
     this.#hold = state.hold;
     this.#inventory = state.inventory;
     blockers.set("updater", state.quarantined ? "refuses every attempt until root repairs the device" : null);

@@ -48,6 +48,7 @@ import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
 import { described } from "../core/schema.ts";
 import { serverTrust } from "./server_move.ts";
 import { settingsText, type UndoneSettings, undoneSettings } from "./settings.ts";
+import { type UpgradeTrial, upgradeTrial } from "./upgrade_trial.ts";
 
 /** Decodes the reason that a person gives for putting a device on hold or retiring it. */
 export const reasonText: Decoder<string> = text({
@@ -122,6 +123,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
     packageProblem: optional(detail),
     undoneSettings: optional(undoneSettings),
     settingsProblem: optional(settingsText),
+    upgradeTrial: optional(upgradeTrial),
   })),
   workloads: optional(workloadSupport),
   binarySha256: optional(sha256Hex),
@@ -174,6 +176,8 @@ export type DeviceInfo = {
     readonly undoneSettings?: UndoneSettings;
     /** Why a grant or another part of the settings could not be applied. */
     readonly settingsProblem?: string;
+    /** Present if the trial of system upgrades is turned on. */
+    readonly upgradeTrial?: UpgradeTrial;
   };
   /** The agent's support for deployments. Absent for older agents. */
   readonly workloads?: WorkloadSupport;

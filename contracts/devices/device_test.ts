@@ -1,5 +1,5 @@
 import { assertRejected, assertStrictDecoder } from "../../testing/assert/strict_decoder.ts";
-import { beat, HELD_SETTINGS, info } from "../../testing/samples/fleet_documents.ts";
+import { beat, HELD_BACK_TRIAL, HELD_SETTINGS, info } from "../../testing/samples/fleet_documents.ts";
 import { TILL_INVENTORY } from "../../testing/samples/inventory.ts";
 import { deviceInfo, heartbeat } from "./device.ts";
 import { CAPABILITIES_MAX, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX, SHORT_TEXT_MAX_CHARS } from "../core/limits.ts";
@@ -12,6 +12,7 @@ pure("a device info validates every field", () => {
     packageProblem: "it did not start",
     undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
+    upgradeTrial: HELD_BACK_TRIAL,
   };
   const workloads = {
     enabled: true,

@@ -40,6 +40,7 @@ import { described } from "../core/schema.ts";
 import { writtenTime } from "../resources/spec_fields.ts";
 import { GOOD_BINARIES_MAX } from "../rollouts/wave_limits.ts";
 import { settingsText, type UndoneSettings, undoneSettings } from "../devices/settings.ts";
+import { type UpgradeTrial, upgradeTrial } from "../devices/upgrade_trial.ts";
 
 /** Label that always equals the device's id. */
 export const DEVICE_ID_LABEL = "device-id";
@@ -192,6 +193,7 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
   packageProblem: described("Why the installed updater package has not taken over.", optional(detail)),
   undoneSettings: described("The settings that failed their trial, and were undone.", optional(undoneSettings)),
   settingsProblem: described("Why a grant or another part of the settings is not in effect.", optional(settingsText)),
+  upgradeTrial: described("Present if the trial of system upgrades is turned on.", optional(upgradeTrial)),
   supportProblem: described("Why the agent cannot use support.json.", optional(detail)),
   capabilities: described("What the updater supports.", optional(list(shortText, CAPABILITIES_MAX))),
   workloads: described("The agent's support for deployments.", optional(workloadSupport)),
@@ -288,6 +290,7 @@ export type DeviceStatus = {
   readonly packageProblem?: string;
   readonly undoneSettings?: UndoneSettings;
   readonly settingsProblem?: string;
+  readonly upgradeTrial?: UpgradeTrial;
   readonly supportProblem?: string;
   readonly capabilities?: string[];
   readonly workloads?: WorkloadSupport;

@@ -1,5 +1,5 @@
 import { assertRejected, assertStrictDecoder } from "../../testing/assert/strict_decoder.ts";
-import { device, HELD_SETTINGS } from "../../testing/samples/fleet_documents.ts";
+import { device, HELD_BACK_TRIAL, HELD_SETTINGS } from "../../testing/samples/fleet_documents.ts";
 import { TILL_INVENTORY } from "../../testing/samples/inventory.ts";
 import { DEVICE_ID_LABEL, deviceSpec, deviceStatus, LIVENESS } from "./device_resource.ts";
 import {
@@ -79,6 +79,7 @@ pure("a device's spec and status validate every field", () => {
     packageProblem: "it did not start",
     undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
+    upgradeTrial: HELD_BACK_TRIAL,
     supportProblem: "it is not JSON",
     credentialsExpireAt: time,
     earlierFailures,

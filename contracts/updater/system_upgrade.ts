@@ -158,6 +158,10 @@ export const SYSTEM_UPGRADE_REASONS = [
   "SettingsNotInstalled",
   "SettingsRejected",
   "SettingsUndecided",
+  // The device has undone packages that failed their trial, in this task or an earlier one.
+  "PackagesUndecided",
+  "PackagesRejected",
+  "PackagesHeldBack",
   // Problems of the updater itself.
   "LedgerLost",
   "Internal",

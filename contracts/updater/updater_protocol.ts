@@ -40,6 +40,7 @@ import {
   systemUpgradeStatus,
 } from "./system_upgrade.ts";
 import { settingsText, type UndoneSettings, undoneSettings } from "../devices/settings.ts";
+import { type UpgradeTrial, upgradeTrial } from "../devices/upgrade_trial.ts";
 
 /** Version of the protocol. */
 export const UPDATER_PROTOCOL = 1;
@@ -234,6 +235,7 @@ export const updaterState: Decoder<UpdaterState> = object({
   packageProblem: optional(detail),
   undoneSettings: optional(undoneSettings),
   settingsProblem: optional(settingsText),
+  upgradeTrial: optional(upgradeTrial),
   hold: optional(deviceHold),
   inventory: optional(inventory),
 });
@@ -273,6 +275,8 @@ export type UpdaterState = {
   readonly undoneSettings?: UndoneSettings;
   /** Why a grant or another part of the settings could not be applied. */
   readonly settingsProblem?: string;
+  /** Present if the trial of system upgrades is turned on. */
+  readonly upgradeTrial?: UpgradeTrial;
   /** Set by `fleet-updater hold`. No agent upgrade, system upgrade or reboot begins while it is in force. */
   readonly hold?: DeviceHold;
   /** The part of the inventory that only root can read; absent for older updaters. */

@@ -1,6 +1,6 @@
 import { assertEquals, assertNotEquals } from "@std/assert";
 import { assertRejected, assertStrictDecoder } from "../../testing/assert/strict_decoder.ts";
-import { HELD_SETTINGS } from "../../testing/samples/fleet_documents.ts";
+import { HELD_BACK_TRIAL, HELD_SETTINGS } from "../../testing/samples/fleet_documents.ts";
 import { TILL_INVENTORY } from "../../testing/samples/inventory.ts";
 import { FULL_SUMMARY, systemAttempt, systemFailed, systemSucceeded } from "../../testing/samples/task_documents.ts";
 import { attempt, newerAttempt, statusRolledBack } from "../../testing/samples/upgrade_documents.ts";
@@ -115,6 +115,7 @@ pure("the parts of a response validate every field", () => {
     packageProblem: "it did not start",
     undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
+    upgradeTrial: HELD_BACK_TRIAL,
     journalProblem: "the file system is read-only",
     hold: { reason: "disk", until: "2030-01-01T00:00:00.000Z" },
     transaction: transaction &&

@@ -152,6 +152,17 @@ export const minimalReleaseSpec = {
   targetSelector: {},
 };
 
+/** A report of the upgrade trial with every optional field. */
+export const HELD_BACK_TRIAL = {
+  obstacle: { reason: "TooLittleSpace", detail: "/usr has 90 MiB free" },
+  undone: {
+    verdict: "rejected" as const,
+    cause: "the agent did not become ready",
+    count: 2,
+    packages: ["ifupdown=0.8.42", "tzdata=2026b-1"],
+  },
+};
+
 /** Undone settings with every optional field. */
 export const HELD_SETTINGS = {
   version: "20260601.120000",

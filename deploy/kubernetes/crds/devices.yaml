@@ -340,6 +340,60 @@ spec:
                   type: string
                   minLength: 1
                   maxLength: 256
+                upgradeTrial:
+                  description: Present if the trial of system upgrades is turned on.
+                  type: object
+                  properties:
+                    obstacle:
+                      description: Why the last system upgrade ran without a trial.
+                      type: object
+                      required:
+                        - reason
+                        - detail
+                      properties:
+                        reason:
+                          description: The kind of obstacle, such as TooLittleSpace. A PascalCase reason, up to 128 characters.
+                          type: string
+                          minLength: 1
+                          maxLength: 128
+                          pattern: ^[A-Z][A-Za-z0-9]*$
+                        detail:
+                          description: What the device found. One line, up to 256 characters.
+                          type: string
+                          minLength: 1
+                          maxLength: 256
+                    undone:
+                      description: The package versions that the device has undone, and still lacks.
+                      type: object
+                      required:
+                        - verdict
+                        - cause
+                        - count
+                        - packages
+                      properties:
+                        verdict:
+                          description: With rejected, the device holds the versions back. With undecided, its next trial tries them again.
+                          type: string
+                        cause:
+                          description: The check that the upgrade failed. One line, up to 256 characters.
+                          type: string
+                          minLength: 1
+                          maxLength: 256
+                        count:
+                          description: How many versions there are.
+                          type: integer
+                          format: int64
+                          minimum: 0
+                          maximum: 9007199254740991
+                        packages:
+                          description: "The first few versions, each as NAME=VERSION. Up to 24 items. Each item: one line of text, up to 128
+                            characters."
+                          type: array
+                          maxItems: 24
+                          items:
+                            type: string
+                            maxLength: 128
+                            pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
                 supportProblem:
                   description: Why the agent cannot use support.json. Text, up to 1024 characters.
                   type: string

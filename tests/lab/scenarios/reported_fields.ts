@@ -60,6 +60,7 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
         // The scenario `settings-trial` causes the first of these.
         undoneSettings: is(undefined),
         settingsProblem: is(undefined),
+        upgradeTrial: is(undefined),
       }),
     serverMove: is(0),
     serverTrust: is(undefined),
