@@ -125,3 +125,36 @@ Deno.test("from-compose names a checkout key that is mistyped or misplaced", asy
     assert(code === EXIT.badDocument && err.includes(message), err);
   }
 });
+
+Deno.test("from-compose ships the placeholder of a checkout's subfolder that has no other file", async () => {
+  const compose = web("volumes: [./app:/app]");
+  const files = {
+    "app/.gitkeep": "",
+    "app/conf/.gitkeep": "",
+    "app/conf/a": "a",
+    "app/data/.gitkeep": "",
+    "app/data/deep/.keep": "",
+    "app/log/.gitignore": "*",
+  };
+  const { containers: [first], err } = await convert(KEY + compose, files, "", (dir) => Deno.mkdir(`${dir}/app/bare`));
+  const targets = first?.volumes?.[0]?.checkout?.files?.map(({ target }) => target);
+  assertEquals(targets, ["/conf/a", "/data/deep/.keep", "/log/.gitignore"]);
+  assertEquals(noted(err, "put a file .gitkeep"), ["web: app/bare"]);
+  assertEquals((await converted(compose, files)).first.files?.map(({ target }) => target), ["/app/conf/a"]);
+});
+
+Deno.test("from-compose says what a waiver for too many files leaves of a checkout", async () => {
+  for (
+    const [count, shipped, effect] of [
+      [127, 128, "waives nothing"],
+      [128, 128, "app/.cache would be left out"],
+      [129, 0, "the folder will be empty"],
+    ] as const
+  ) {
+    const names = ["app/.cache/.gitkeep", ...Array.from({ length: count }, (_, index) => `app/${index}`)];
+    const files = Object.fromEntries(names.map((name) => [name, ""]));
+    const { err, first } = await converted(KEY + web("volumes: [./app:/app]"), files, "--waive volumes");
+    assertEquals(filesOf(first.volumes?.[0]?.checkout ?? {}).length, shipped);
+    assertStringIncludes(err, effect);
+  }
+});

@@ -24,6 +24,7 @@ import { healthCheckOf, initOf, lifecycleOf, programOf, resourcesOf, rightsOf } 
 import { type ProjectOptions, readProject } from "./project.ts";
 import { withRunnableScripts } from "./read_only_root.ts";
 import { reportAtRolloutKey, rolloutSettingsOf } from "./rollout_settings.ts";
+import { secretFilesOf } from "./secret_files.ts";
 import { parseBoolean } from "./units.ts";
 import { reportUnread } from "./unsupported.ts";
 
@@ -54,10 +55,12 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
   const settings = rolloutSettingsOf(root, options.group);
   const secretOptions = { ...options, group: settings.allowedGroups };
   const mounts = services.map(mountsOf);
+  const secretFiles = await secretFilesOf(root, mounts.flat().some(({ kind }) => kind === "local"));
   const context = {
     deployment: options.name,
     root,
     mounts: mounts.flat(),
+    secretFiles,
     folders: new Map(),
     checkouts: wantsCheckouts(root) ? new Map() : undefined,
   };
@@ -66,7 +69,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     const container = {
       name: containerNameOf(service.key),
       ...programOf(service),
-      ...await environmentOf(service, root, secretOptions),
+      ...await environmentOf(service, root, secretOptions, secretFiles),
       ...networkOf(service, services),
       dependsOn: dependenciesOf(service, services, root),
       init: initOf(service, waive),

@@ -8,6 +8,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { readEnvFile } from "./env_files.ts";
 import type { Field } from "./field.ts";
 import { accessOf, statIfPresent } from "./local_files.ts";
+import { type SecretFile, secretsAt, secretSource, secretTarget } from "./secret_files.ts";
 import { parseBoolean } from "./units.ts";
 
 const SECRET_NAME_REGEXP = /(?:pass(?:word|wd|phrase)|secret|token|(?:^|[_.-])(?:pass|pwd|psk)|(?:api|[_.-])key)$/i;
@@ -29,7 +30,12 @@ function setCommand(name: string, groups: readonly string[]): string {
   return shell`fleetctl secret set ${name} --group ${groups.length === 1 ? groups.join() : "GROUP"}`;
 }
 
-export async function environmentOf(service: Field, root: Field, { group, secret: delivered }: SecretOptions) {
+export async function environmentOf(
+  service: Field,
+  root: Field,
+  { group, secret: delivered }: SecretOptions,
+  secretFiles: readonly SecretFile[],
+) {
   const variables = new Map<string, { field: Field; value: () => string | undefined }>();
   const fromFiles = new Map<string, string>();
   const listed = new Map(service.get("environment").pairs().map((field) => [field.key, field]));
@@ -37,9 +43,10 @@ export async function environmentOf(service: Field, root: Field, { group, secret
   // because Compose reads these files after merging all projects.
   const known = (name: string) => root.file.variables.get(name) ?? listed.get(name)?.text() ?? fromFiles.get(name);
   for (const field of service.get("env_file").distinctItems((item) => `${item.file.folder}/${envFileName(item)}`)) {
+    const [secret] = await secretsAt(resolve(field.file.folder, envFileName(field)), secretFiles);
     for (const [name, value] of await envFileOf(field, known)) {
       fromFiles.set(name, value);
-      variables.set(name, { field, value: () => value });
+      variables.set(name, { field, value: () => secret === undefined ? value : refuseVariable(field, name, secret) });
     }
   }
   for (const field of listed.values()) {
@@ -63,6 +70,14 @@ export async function environmentOf(service: Field, root: Field, { group, secret
     }
   }
   return { env: Object.fromEntries(env), secrets };
+}
+
+/** Refuses a variable whose `env_file` is also the file of a secret. */
+function refuseVariable(envFile: Field, name: string, { key, shown }: SecretFile): undefined {
+  return envFile.error(
+    `${shown} holds the secret ${key}, and manifests are not secret; pass --secret ${name}=SECRET, or set ${name} ` +
+      "under environment",
+  );
 }
 
 /** Looks up a variable that a service lists without a value, as in `environment: [DEBUG]`. */
@@ -92,13 +107,8 @@ function parseRaw(text: string): Map<string, string> {
   return new Map([...text.matchAll(/^[ \t]*([^\s#=]+)=(.*)/gm)].map(([, name = "", value = ""]) => [name, value]));
 }
 
-function secretTarget(item: Field): string {
-  const name = item.isMapping ? item.get("target").text() ?? item.get("source").text() : item.text();
-  return resolve("/run/secrets", name ?? "");
-}
-
 function convertSecretMount(item: Field, declared: Field, groups: readonly string[]) {
-  const source = (item.isMapping ? item.get("source") : item).text() ?? "";
+  const source = secretSource(item);
   // Do not read the secret's value from its declared `file` or `environment`, because the value must stay out of the
   // manifest. `markHandled` keeps those unread keys from being reported as unsupported.
   const declaration = declared.get(source).markHandled();

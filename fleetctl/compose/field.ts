@@ -198,6 +198,12 @@ export class Field {
     return this.#report("loss", message);
   }
 
+  /** Reports a loss that only a waiver with the file's path accepts. */
+  fileLoss(refusedFile: string, problem: string): undefined {
+    const message = `${refusedFile} ${problem}`;
+    this.findings.push({ kind: "loss", place: this.#place(), path: this.path, message, refusedFile });
+  }
+
   error(message: string): undefined {
     return this.#report("error", message);
   }

@@ -19,19 +19,24 @@ export interface Problem {
   readonly path: readonly (string | number)[];
   /** What the problem is, and what the user should do about it. */
   readonly message: string;
+  /** Set if only a waiver that names this file accepts the loss. It is a path such as `./data/sales.db`. */
+  readonly refusedFile?: string;
 }
+
+type Waivable = Pick<Problem, "path" | "refusedFile">;
 
 /**
  * Returns the two `--waive` arguments that accept an unsupported Compose setting: one for this occurrence
- * (`web.privileged`), and one for all occurrences (`privileged`).
+ * (`web.privileged`), and one for all occurrences (`privileged`). For a file, they are its path with and without `./`.
  */
-export function waiversOf({ path: [section, name, key] }: Pick<Finding, "path">): [exact: string, general: string] {
+export function waiversOf({ path: [section, name, key], refusedFile }: Waivable): [suggested: string, other: string] {
+  if (refusedFile !== undefined) return [refusedFile, refusedFile.replace(/^\.\//, "")];
   if (section === "services") return [`${name}.${key}`, `${key}`];
   return [typeof name === "string" ? `${section}.${name}` : `${section}`, `${section}`];
 }
 
 /** Whether one of the `--waive` arguments accepts the setting at this path. */
-export function isWaived(setting: Pick<Finding, "path">, waivers: readonly string[]): boolean {
+export function isWaived(setting: Waivable, waivers: readonly string[]): boolean {
   return waiversOf(setting).some((key) => waivers.includes(key));
 }
 

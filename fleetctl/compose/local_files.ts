@@ -4,7 +4,7 @@
  * @module
  */
 import { Buffer, isUtf8 } from "node:buffer";
-import { join, posix, relative } from "node:path";
+import { dirname, join, posix, relative } from "node:path";
 import { FILE_MAX_CHARS, FILES_MAX, GZIP_FILE_MAX_BYTES } from "../../contracts/containers/container_settings.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
@@ -12,13 +12,30 @@ import { type ContainerFile, gzipText } from "../../lib/packed_files.ts";
 import { inputError } from "../../lib/program.ts";
 import { readInput } from "../manifest/read_input.ts";
 import type { Field } from "./field.ts";
+import { isBelow } from "./nested_mounts.ts";
 import { parseDecimal, parseFileMode } from "./units.ts";
 
-/** Git's own files, and placeholders that keep an empty folder in Git. They are not copied into the manifest. */
-const GIT_NAMES = [".git", ".gitignore", ".gitkeep", ".keep"];
+/** The files with which projects keep an otherwise empty folder in Git. */
+const PLACEHOLDERS = [".gitkeep", ".keep", ".gitignore"];
+/** The names that do not count as a folder's content. */
+const GIT_NAMES = [".git", ...PLACEHOLDERS];
 /** The most bytes that fit into a file's `base64` or `gzip` field. */
 const BINARY_MAX_BYTES = FILE_MAX_CHARS / 4 * 3;
 const TOO_MUCH = "put it into the image, or use a named volume if it is data";
+const NOTHING_SHIPS = "with a waiver none of its files ship, so the folder will be empty";
+
+export interface ReadOptions {
+  /** The paths to skip, relative to the path that is read. */
+  readonly hidden: readonly string[];
+  /** Whether the files are for a checkout, in which a subfolder without other files keeps its placeholder. */
+  readonly isCheckout?: boolean;
+}
+
+interface Found {
+  readonly path: string;
+  readonly info: Deno.FileInfo;
+  readonly isPlaceholder?: true;
+}
 
 export async function statIfPresent(path: string): Promise<Deno.FileInfo | undefined> {
   try {
@@ -39,24 +56,21 @@ export function accessOf(item: Field): Pick<ContainerFile, "mode" | "uid" | "gid
   });
 }
 
-/**
- * Reads the files at or below `path`. A file that cannot go into the manifest is reported on `field`.
- *
- * @param hidden Paths that other mounts cover, relative to `path`. The files there are skipped
- */
+/** Reads the files at or below `path`. A file that cannot go into the manifest is reported on `field`. */
 export async function readLocalFiles(
   path: string,
   target: string,
   field: Field,
-  hidden: readonly string[] = [],
+  options: ReadOptions,
 ): Promise<ContainerFile[]> {
   try {
-    return await readFiles(path, target, field, hidden);
+    return await readFiles(path, target, field, options);
   } catch (error) {
     // If the Compose project has run on this machine, its containers can have left files that this user cannot read.
     const cause = isFleetError(error) ? error.cause : error;
     if (!(cause instanceof Deno.errors.PermissionDenied)) throw error;
-    return field.loss(`cannot be read (${errorText(cause)}); use a named volume if it is data`) ?? [];
+    const effect = options.isCheckout ? `; ${NOTHING_SHIPS}` : "";
+    return field.loss(`cannot be read (${errorText(cause)}); use a named volume if it is data${effect}`) ?? [];
   }
 }
 
@@ -64,39 +78,52 @@ async function readFiles(
   path: string,
   target: string,
   field: Field,
-  hidden: readonly string[],
+  { hidden, isCheckout = false }: ReadOptions,
 ): Promise<ContainerFile[]> {
   const files: ContainerFile[] = [];
+  const placeholders: Found[] = [];
+  const targetOf = (local: string) => posix.join(target, relative(path, local));
   const skipped = new Set(hidden.map((inner) => join(path, inner)));
-  for await (const found of walk(path, await Deno.stat(path), skipped)) {
-    const shown = relative(field.file.folder, found.path);
+  for await (const found of walk({ path, info: await Deno.stat(path) }, skipped, isCheckout)) {
     field.file.budget.spendOnText(found.path);
-    if (files.length === FILES_MAX) return field.loss(`has more than ${FILES_MAX} files; ${TOO_MUCH}`) ?? [];
-    if (!found.info.isFile) {
-      if (found.info.isDirectory) field.note("emptyFolder", shown);
-      else field.loss(`${shown} is a link or a special file; replace it with a copy`);
-      continue;
+    if (found.isPlaceholder) {
+      placeholders.push(found);
+    } else if (files.length === FILES_MAX) {
+      return field.loss(`has more than ${FILES_MAX} files; ${TOO_MUCH}; ${NOTHING_SHIPS}`) ?? [];
+    } else if (found.info.isDirectory) {
+      field.note(isCheckout ? "emptySubfolder" : "emptyFolder", relative(field.file.folder, found.path));
+    } else {
+      files.push(...await readFile(found, targetOf(found.path), field));
     }
-    const bytes = Buffer.from(await readInput(found.path, GZIP_FILE_MAX_BYTES));
-    field.file.budget.spend({ sizeBytes: bytes.length });
-    if (bytes.length > GZIP_FILE_MAX_BYTES) {
-      field.loss(`${shown} has ${found.info.size} bytes, at most ${GZIP_FILE_MAX_BYTES}; ${TOO_MUCH}`);
-      continue;
-    }
-    const content = contentOf(bytes);
-    if (content.gzip !== undefined && content.gzip.length > FILE_MAX_CHARS) {
-      const sizeBytes = Buffer.byteLength(content.gzip, "base64");
-      field.loss(`${shown} has ${sizeBytes} bytes when compressed, at most ${BINARY_MAX_BYTES}; ${TOO_MUCH}`);
-      continue;
-    }
-    files.push({
-      target: posix.join(target, relative(path, found.path)),
-      // Only the executable bit is kept, as in Git, so that the manifest does not depend on anybody's umask.
-      ...((found.info.mode ?? 0) & 0o100 ? { mode: "0755" } : {}),
-      ...content,
-    });
+  }
+  // Placeholders come last, so that a waiver for too many of them drops no other file.
+  for (const found of placeholders) {
+    const folder = dirname(found.path);
+    if (files.some((file) => isBelow(file.target, targetOf(folder)))) continue;
+    const shown = relative(field.file.folder, folder);
+    if (files.length < FILES_MAX) files.push(...await readFile(found, targetOf(found.path), field));
+    else field.loss(`has more than ${FILES_MAX} files with its placeholders, so ${shown} would be left out`);
   }
   return files;
+}
+
+/** Reads one file. The list is empty if the file cannot go into the manifest, which is reported on `field`. */
+async function readFile({ info, path }: Found, target: string, field: Field): Promise<ContainerFile[]> {
+  const refuse = (problem: string) => field.loss(`${relative(field.file.folder, path)} ${problem}`) ?? [];
+  if (!info.isFile) return refuse("is a link or a special file; replace it with a copy");
+  const bytes = Buffer.from(await readInput(path, GZIP_FILE_MAX_BYTES));
+  field.file.budget.spend({ sizeBytes: bytes.length });
+  if (bytes.length > GZIP_FILE_MAX_BYTES) {
+    return refuse(`has ${info.size} bytes, at most ${GZIP_FILE_MAX_BYTES}; ${TOO_MUCH}`);
+  }
+  const content = contentOf(bytes);
+  if (content.gzip !== undefined && content.gzip.length > FILE_MAX_CHARS) {
+    const sizeBytes = Buffer.byteLength(content.gzip, "base64");
+    return refuse(`has ${sizeBytes} bytes when compressed, at most ${BINARY_MAX_BYTES}; ${TOO_MUCH}`);
+  }
+  // Only the executable bit is kept, as in Git, so that the manifest does not depend on anybody's umask.
+  const access = (info.mode ?? 0) & 0o100 ? { mode: "0755" } : {};
+  return [{ target, ...access, ...content }];
 }
 
 /** Encodes a file for the manifest: as plain text if possible, as base64 if binary, and with gzip if too large. */
@@ -106,17 +133,27 @@ function contentOf(bytes: Buffer): Pick<ContainerFile, "content" | "base64" | "g
   return isText ? { content: bytes.toString() } : { base64: bytes.toString("base64") };
 }
 
-/** Yields the files and empty subfolders under `path`, sorted by name. Symbolic links are not followed. */
+/**
+ * Yields the files and empty subfolders at or below a path, sorted by name. Symbolic links are not followed.
+ *
+ * @param withPlaceholders Whether to yield a subfolder's placeholder too, after the subfolder's content
+ */
 async function* walk(
-  path: string,
-  info: Deno.FileInfo,
+  found: Found,
   skipped: ReadonlySet<string>,
+  withPlaceholders: boolean,
   depth = 0,
-): AsyncGenerator<{ path: string; info: Deno.FileInfo }> {
-  const entries = info.isDirectory ? await Array.fromAsync(Deno.readDir(path), ({ name }) => name) : [];
+): AsyncGenerator<Found> {
+  if (skipped.has(found.path)) return;
+  if (!found.info.isDirectory) return yield found;
+  const entries = await Array.fromAsync(Deno.readDir(found.path), ({ name }) => name);
+  const pathsOf = (names: string[]) => names.map((name) => join(found.path, name)).filter((path) => !skipped.has(path));
   const names = entries.filter((name) => !GIT_NAMES.includes(name)).sort();
-  if (!info.isDirectory || names.length === 0 && depth > 0) yield { path, info };
-  for (const inner of names.map((name) => join(path, name))) {
-    if (!skipped.has(inner)) yield* walk(inner, await Deno.lstat(inner), skipped, depth + 1);
+  for (const path of pathsOf(names)) {
+    yield* walk({ path, info: await Deno.lstat(path) }, skipped, withPlaceholders, depth + 1);
   }
+  if (depth === 0) return;
+  const [path] = withPlaceholders ? pathsOf(PLACEHOLDERS.filter((name) => entries.includes(name))) : [];
+  if (path !== undefined) yield { path, info: await Deno.lstat(path), isPlaceholder: true };
+  else if (names.length === 0) yield found;
 }

@@ -20,8 +20,9 @@ import { bytesOf, type ContainerFile } from "../../lib/packed_files.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { containsPassword } from "./environment.ts";
 import type { Field } from "./field.ts";
-import { accessOf, readLocalFiles, statIfPresent } from "./local_files.ts";
-import { isBelow, reportOverlap } from "./nested_mounts.ts";
+import { reportLocalData } from "./local_data.ts";
+import { accessOf, readLocalFiles, type ReadOptions, statIfPresent } from "./local_files.ts";
+import { isBelow, isWithin, reportOverlap } from "./nested_mounts.ts";
 import {
   assignFileOwners,
   folderOwner,
@@ -30,6 +31,7 @@ import {
   reportLockedOutUser,
   sharedOwner,
 } from "./owners.ts";
+import { requireSecretTargets, type SecretFile, secretsAt } from "./secret_files.ts";
 import { parseBoolean, parseFileMode, parseMebibytes, parseNumericMode } from "./units.ts";
 
 /** An item of a service's `volumes`. */
@@ -53,6 +55,8 @@ interface LocalPath extends Mount {
   readonly isPresent: boolean;
   /** Whether any service mounts the path without `:ro`. */
   readonly isWritten: boolean;
+  /** The files of secrets in the mount, relative to it. */
+  readonly secretPaths: readonly string[];
 }
 
 interface MountContext {
@@ -60,6 +64,7 @@ interface MountContext {
   readonly root: Field;
   /** The mounts of all services. */
   readonly mounts: readonly Mount[];
+  readonly secretFiles: readonly SecretFile[];
   /** Maps a volume's name to the project folder that it replaces. Used to detect two folders that get the same name. */
   readonly folders: Map<string, string>;
   /** The checkout of each project folder that has been read, by its path. Undefined if the file asks for none. */
@@ -136,7 +141,7 @@ export async function convertMounts(
   const parts: ConvertedMounts[] = [];
   for (const mount of own) parts.push(await convertMount(mount, service, context));
   for (const item of service.get("configs").distinctItems(configTarget)) {
-    parts.push({ files: await readConfigFiles(item, context.root) });
+    parts.push({ files: await readConfigFiles(item, service, context) });
   }
   parts.push({
     tmpfs: service.get("tmpfs").items().flatMap((item) => item.attempt(() => parseShortTmpfs(item)) ?? []),
@@ -160,7 +165,7 @@ function lastByTarget<T extends { target?: string; source?: string }>(items: rea
 
 async function convertMount(mount: Mount, service: Field, context: MountContext): Promise<ConvertedMounts> {
   const { field, kind, source, target } = mount;
-  if (kind === "local") return await convertLocalMount(mount, context);
+  if (kind === "local") return await convertLocalMount(mount, service, context);
   if (kind === "device path") return convertDevicePathMount(mount);
   if (kind === "tmpfs") {
     if (mount.readOnly) field.note("tmpfsOption", `read_only, so the container can write to ${target}`);
@@ -221,7 +226,7 @@ function convertDevicePathMount(mount: Mount): ConvertedMounts {
   return convertToVolume(mount, "bind", source);
 }
 
-async function convertLocalMount(mount: Mount, context: MountContext): Promise<ConvertedMounts> {
+async function convertLocalMount(mount: Mount, service: Field, context: MountContext): Promise<ConvertedMounts> {
   const { field, source, target } = mount;
   // Never read files under `~`. In a Compose file it means a home folder on the target machine, but here it would copy
   // the local user's private files into the manifest.
@@ -232,14 +237,19 @@ async function convertLocalMount(mount: Mount, context: MountContext): Promise<C
   if (info === undefined && (!isWritten || /[^/]\.[a-z]{2,}$/.test(target))) {
     return field.loss(`${shown} is not in the project; put it there, or name an absolute path on the device`) ?? {};
   }
-  const local = { ...mount, shown, isPresent: info !== undefined, isWritten };
+  const secrets = info === undefined ? [] : await secretsAt(source, context.secretFiles);
+  const visible = secrets.filter(({ inner }) => !isHidden(inner, hiddenPaths(mount, context)));
+  requireSecretTargets(mount, service, visible);
+  const secretPaths = secrets.map(({ inner }) => inner);
+  if (secretPaths.includes("")) return {};
+  const local = { ...mount, shown, isPresent: info !== undefined, isWritten, secretPaths };
   if (info?.isDirectory === false) return await convertLocalFile(local, context);
   if (context.checkouts !== undefined) return await convertToCheckout(local, context, context.checkouts);
   return await convertToMountedFiles(local, context);
 }
 
 async function convertLocalFile(mount: LocalPath, context: MountContext): Promise<ConvertedMounts> {
-  const files = assignFileOwners(await readMount(mount, hiddenPaths(mount, context)), mount, mount.shown);
+  const files = assignFileOwners(await readMount(mount, { hidden: hiddenPaths(mount, context) }), mount, mount.shown);
   if (!mount.readOnly) mount.field.note("lostChanges", mount.shown);
   reportOverlap(mount, localMounts(context), "file");
   return { files };
@@ -272,18 +282,17 @@ async function readCheckout(mount: LocalPath, context: MountContext): Promise<Ch
   );
   const candidates = [...new Set(views.flat())];
   mount.field.file.budget.spend({ sizeBytes: candidates.length * views.flat().length });
-  const hidden = candidates.filter((path) =>
-    views.every((view) => view.some((covered) => path === covered || isBelow(path, covered)))
-  );
-  const files = await readMount(mount, hidden);
+  const hidden = candidates.filter((path) => views.every((view) => isHidden(path, view)));
+  const files = await readMount(mount, { hidden, isCheckout: true });
   if (files.length === 0) return {};
+  if (mount.isWritten) await reportLocalData(mount, files.map(({ target }) => posix.relative(mount.target, target)));
   return { files: files.map((file) => ({ ...file, target: `/${posix.relative(mount.target, file.target)}` })) };
 }
 
 /** Converts a folder to one mount for each file, on top of a volume if any service writes to the folder. */
 async function convertToMountedFiles(mount: LocalPath, context: MountContext): Promise<ConvertedMounts> {
   const { field, shown, target } = mount;
-  const files = assignFileOwners(await readMount(mount, hiddenPaths(mount, context)), mount, shown);
+  const files = assignFileOwners(await readMount(mount, { hidden: hiddenPaths(mount, context) }), mount, shown);
   reportOverlap(mount, localMounts(context), files.length > 0 ? "files" : "nothing");
   if (files.length > 0) field.note("mountedFolder", `${shown} at ${target}`);
   if (!mount.isWritten) {
@@ -335,11 +344,16 @@ function hiddenPaths({ field, target }: Mount, { mounts, root }: MountContext): 
   return [...own, ...tmpfs].filter((other) => isBelow(other, target)).map((other) => posix.relative(target, other));
 }
 
-/** Reads the files of a mount, except those at the `hidden` paths. */
-async function readMount(mount: LocalPath, hidden: readonly string[]): Promise<ContainerFile[]> {
+function isHidden(path: string, hidden: readonly string[]): boolean {
+  return hidden.some((covered) => isWithin(path, covered));
+}
+
+/** Reads the files of a mount, except hidden files and those of secrets. */
+async function readMount(mount: LocalPath, options: ReadOptions): Promise<ContainerFile[]> {
   const { field, isPresent, shown, source, target } = mount;
   if (!isPresent) return [];
-  const files = checkFiles(field, await readLocalFiles(source, target, field, hidden));
+  const hidden = [...options.hidden, ...mount.secretPaths];
+  const files = checkFiles(field, await readLocalFiles(source, target, field, { ...options, hidden }));
   if (files.length > 0 && shown.startsWith("../")) field.note("outsideProject", shown);
   return files;
 }
@@ -360,7 +374,11 @@ function configTarget(item: Field): string {
   return posix.resolve("/", name ?? "");
 }
 
-async function readConfigFiles(item: Field, root: Field): Promise<ContainerFile[]> {
+async function readConfigFiles(
+  item: Field,
+  service: Field,
+  { root, secretFiles }: MountContext,
+): Promise<ContainerFile[]> {
   const source = (item.isMapping ? item.get("source") : item).text() ?? "";
   const target = configTarget(item);
   const access = accessOf(item);
@@ -375,7 +393,10 @@ async function readConfigFiles(item: Field, root: Field): Promise<ContainerFile[
     declared.markHandled();
     return item.error(`the top-level configs give ${source} no content, variable or file that exists`) ?? [];
   }
-  return checkFiles(item, await readLocalFiles(path, target, file)).map((found) => ({ ...found, ...access }));
+  const secrets = await secretsAt(path, secretFiles);
+  requireSecretTargets({ field: item, target }, service, secrets);
+  const files = await readLocalFiles(path, target, file, { hidden: secrets.map(({ inner }) => inner) });
+  return checkFiles(item, files).map((found) => ({ ...found, ...access }));
 }
 
 /**

@@ -18,6 +18,11 @@ export function isBelow(path: string, folder: string): boolean {
   return path.startsWith(`${folder}/`);
 }
 
+/** Whether `path` is `outer` itself, or lies below it. */
+export function isWithin(path: string, outer: string): boolean {
+  return path === outer || isBelow(path, outer);
+}
+
 /**
  * Reports writable mounts that overlap `mount`. Under Docker, their writes are visible through `mount`. On a device
  * they are not, because each of the mounts gets its own volume or copy.

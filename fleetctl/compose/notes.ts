@@ -26,6 +26,7 @@ const DIFFERENCES = {
     "files do; add :ro only if the service writes nothing to the folder",
   writableReader: "these services can create files in the folder despite :ro, because another service writes to it",
   emptyFolder: "these folders are left out, since they have no file to carry",
+  emptySubfolder: "these empty folders are left out; if a program needs one, put a file .gitkeep into it",
   unseenWrites: "mounts that overlap in the project do not share their files on a device",
   rootsFiles: "only root can write to what comes from these paths; if the image runs as another user, set user to " +
     "its UID:GID",
@@ -64,6 +65,10 @@ const STEPS = {
   passwordVariable: "these variables look like passwords, and manifests are not secret",
   passwordFile: "these files seem to hold a password or key, and manifests are not secret; mount them under the " +
     `service's secrets instead; see ${GUIDE}#variables-and-passwords`,
+  unlocatedSecret: "the paths of these secrets have ~ or an unset variable; check that no mounted folder holds their " +
+    "files, which would go into the manifest",
+  ignoredFile: "Git ignores these files, but they ship, and replace each device's own; check that they are not this " +
+    "machine's data; a later conversion without them removes them from the devices",
   outsideProject: "these paths are outside the project; check that the manifest may carry their files",
   windowsScript: "these scripts have Windows line endings or a byte order mark, so they may not run; save them with " +
     "LF and without the mark",

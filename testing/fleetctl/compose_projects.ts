@@ -20,8 +20,18 @@ export async function convertFile(line: string) {
   return { code, err, containers: first?.input.kind === "FleetDeployment" ? first.input.spec.podmanV0.containers : [] };
 }
 
-/** In `flags`, `@` stands for the project's folder. */
-export async function convert(compose: string, files: Files = {}, flags = "") {
+/**
+ * Writes a project, and converts it.
+ *
+ * @param flags More arguments, in which `@` stands for the project's folder
+ * @param prepare Called with the project's folder before the conversion
+ */
+export async function convert(
+  compose: string,
+  files: Files = {},
+  flags = "",
+  prepare?: (dir: string) => Promise<unknown>,
+) {
   let result = { code: -1, err: "", containers: [] } as Awaited<ReturnType<typeof convertFile>>;
   await inTempDir(async (dir) => {
     for (const [name, content] of Object.entries({ "compose.yaml": compose, ...files })) {
@@ -29,6 +39,7 @@ export async function convert(compose: string, files: Files = {}, flags = "") {
       const bytes = typeof content === "string" ? new TextEncoder().encode(content) : content;
       await Deno.writeFile(`${dir}/${name}`, bytes, { mode: name.endsWith(".sh") ? 0o700 : 0o600 });
     }
+    await prepare?.(dir);
     result = await convertFile(`${dir}/compose.yaml ${flags.replaceAll("@", dir)}`);
     result.err = result.err.replaceAll(`${dir}/`, "");
   });

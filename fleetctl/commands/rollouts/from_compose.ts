@@ -7,6 +7,7 @@ import { type Command, InvalidArgumentError } from "commander";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { counted } from "../../../fleet/display/format.ts";
 import { printable } from "../../../lib/printable.ts";
+import { shell } from "../../../lib/shell_command.ts";
 import { collect, collectGroups, parseResourceName } from "../../arguments.ts";
 import { convertCompose, type ConvertOptions } from "../../compose/convert.ts";
 import { isWaived, pathText, type Problem, waiversOf } from "../../compose/findings.ts";
@@ -67,7 +68,7 @@ export function addFromCompose(deployment: Command, runner: CommandRunner): void
     )
     .option(
       "--waive <key>",
-      "drop the unsupported key [SERVICE.]KEY, although the stack then behaves differently; repeatable",
+      "drop the unsupported key [SERVICE.]KEY, although the stack then behaves differently, or ship the database at this path; repeatable",
       collect,
     )
     .addHelpText("after", HELP)
@@ -116,6 +117,6 @@ async function fromComposeCommand(options: ConvertOptions, { terminal }: Fleetct
 function problemLine(problem: Problem, isAccepted: boolean): string {
   const { kind, message, path, place } = problem;
   const level = isAccepted ? "waived" : LEVELS[kind];
-  const way = kind === "loss" && !isAccepted ? ` (or pass --waive ${waiversOf(problem)[0]})` : "";
+  const way = kind === "loss" && !isAccepted ? ` (or pass ${shell`--waive ${waiversOf(problem)[0]}`})` : "";
   return [place, level, pathText(path), message + way].filter(Boolean).join(": ");
 }
