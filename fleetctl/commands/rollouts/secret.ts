@@ -160,7 +160,17 @@ async function setCommand(
   }
   const unknown = await unknownOwnerWarning(ref, context) ?? await unknownRegistryWarning(ref, context);
   if (unknown !== undefined) await note(terminal, `warning: ${unknown}`);
+  const replaced = replacedLoginWarning(secret, value);
+  if (replaced !== undefined) await note(terminal, `warning: ${replaced}`);
   return await review("set", next, replace, options, context, signal);
+}
+
+/** Returns a warning if a login replaces that of another user, whose images would fail only at their next pull. */
+function replacedLoginWarning({ name, versions: [latest] }: StoredSecret, { username }: SecretValue) {
+  const former = latest?.value.username;
+  if (former === undefined || former === username) return undefined;
+  return `this replaces the login of ${former}; a device has one login for each registry, so ${username} must be ` +
+    `able to pull all your images from ${name}`;
 }
 
 /**

@@ -33,6 +33,18 @@ Deno.test("secret set warns of a group, device or registry that nothing names", 
   assertStringIncludes((await login("index.docker.io")).err, "no image begins with index.docker.io/ yet");
 });
 
+Deno.test("secret set warns if a login replaces another user's, but not if only the password changes", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.deployment("web");
+  const login = async (rest: string, password: string) =>
+    (await runLine(fleet, `secret set --registry registry.example --group edge --username ${rest}`, input(password)))
+      .err;
+  assertEquals([await login("till", "a"), await login("till", "b")], ["", ""]);
+  for (const rest of ["menu --dry-run", "menu"]) {
+    assertStringIncludes(await login(rest, "c"), "warning: this replaces the login of till;");
+  }
+});
+
 Deno.test("a value that an earlier release has set keeps its random version when it is set again", async () => {
   const fleet = await MemoryFleet.open();
   const set = (value: string) => runLine(fleet, "secret set key --group edge", input(value));
