@@ -30,6 +30,8 @@ export interface OwnContainer {
   readonly id: string;
   readonly owner: Ownership;
   readonly hasRun: boolean;
+  /** When the container last started, as Podman writes that time. */
+  readonly startedAt?: string;
   /** Podman's word for the container's state, such as `running` or `paused`. */
   readonly state?: string | undefined;
   readonly exitCode: number;
@@ -88,6 +90,7 @@ export class PodmanOutput implements ContainerOutput {
       id: found.Id,
       owner,
       hasRun: Date.parse(found.State.StartedAt) > 0,
+      startedAt: found.State.StartedAt,
       state: found.State.Status,
       exitCode: found.State.ExitCode,
       read: (tail, bounds) => this.#read(found, tail, bounds),

@@ -4,13 +4,15 @@
  * Each container name has one file, `SEQUENCE-DIGEST.json`. SEQUENCE counts up, so the oldest file can be found without
  * a clock. DIGEST is a hash of the deployment's and container's names, which could be too long for a file name.
  *
+ * A job's failed rerun has a second file, so that it does not replace the lines of the change that was rolled back.
+ *
  * The lines are saved whenever a container is removed, whether or not in a rollback. Because the reason does not
  * matter, the code that changes containers does not need to know about logs.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeBytes, type Decoded, list, object } from "../../contracts/core/codec.ts";
+import { decodeBytes, type Decoded, list, object, optional } from "../../contracts/core/codec.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
 import { errorText } from "../../contracts/core/errors.ts";
 import { detail } from "../../contracts/core/formats.ts";
@@ -21,8 +23,8 @@ import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts
 import type { Logger } from "../../lib/log.ts";
 import type { Ending } from "../podman/containers/past_runs.ts";
 import { STOPPED_EXIT_CODES } from "../podman/port.ts";
-import { isRerun } from "../workloads/container_labels.ts";
-import type { ContainerOutput } from "./container_output.ts";
+import { isRerun, podmanName } from "../workloads/container_labels.ts";
+import type { ContainerOutput, OwnContainer } from "./container_output.ts";
 import { NewestLines } from "./newest_lines.ts";
 
 const SAVED_LINES_MAX = 200;
@@ -32,7 +34,13 @@ const SAVED_CONTAINERS_MAX = 64;
 /** Timeout for saving a container's log, in ms. It is short because removals and rollbacks wait for the save. */
 const SAVE_TIMEOUT_MS = 2_000;
 
-const savedLines = object({ origin: detail, lines: list(logLine, SAVED_LINES_MAX) });
+const savedLines = object({
+  origin: detail,
+  lines: list(logLine, SAVED_LINES_MAX),
+  /** For a rerun, the run of the job's own container that it has repeated. */
+  repeats: optional(detail),
+});
+type SavedLines = Decoded<typeof savedLines>;
 
 interface LastWordsOptions {
   readonly directory: string;
@@ -67,33 +75,66 @@ export class LastWords {
    *
    * @throws {FleetError} `E_FS_*`, `E_DECODE`
    */
-  async read(container: ContainerPath): Promise<Decoded<typeof savedLines> | null> {
+  read(container: ContainerPath): Promise<SavedLines | null> {
+    return this.#read(suffixOf(container));
+  }
+
+  /**
+   * Reads the lines of a job's last rerun, if that has failed and the job's container has not run since. Never fails,
+   * because a damaged file must not hide the container's own log.
+   */
+  async readFailedRerun(job: OwnContainer): Promise<SavedLines | null> {
+    if (job.state === "running") return null;
+    const saved = await this.#read(rerunSuffixOf(job)).catch(() => null);
+    return saved?.repeats === latestRunOf(job) ? saved : null;
+  }
+
+  async #read(suffix: string): Promise<SavedLines | null> {
     const { directory, fileSystem } = this.#options;
-    const name = (await this.#files()).findLast((file) => file.endsWith(suffixOf(container)));
+    const name = (await this.#files()).findLast((file) => file.endsWith(suffix));
     const bytes = name === undefined ? null : await fileSystem.readFile(`${directory}/${name}`, LOG_ANSWER_MAX_BYTES);
     return bytes && decodeBytes(savedLines, bytes, LOG_ANSWER_MAX_BYTES);
   }
 
   async #save(id: string, ending: Ending, signal: AbortSignal): Promise<void> {
-    const { clock, output } = this.#options;
-    const container = await output.open(id, signal);
-    // The lines of a rerun would replace those of the failed change that made the rerun necessary.
-    if (!container?.hasRun || isRerun(container.owner)) return;
+    const container = await this.#options.output.open(id, signal);
+    if (!container?.hasRun) return;
+    if (isRerun(container.owner)) return await this.#saveRerun(container, ending, signal);
+    const { container: name, deployment } = container.owner;
+    await this.#write(suffixOf({ deployment, name }), await this.#lastLinesOf(container, ending));
+  }
+
+  /** Saves the lines of a rerun that has failed. A rerun that has succeeded deletes those of an earlier one. */
+  async #saveRerun(copy: OwnContainer, ending: Ending, signal: AbortSignal): Promise<void> {
+    const { directory, fileSystem, output } = this.#options;
+    const suffix = rerunSuffixOf(copy);
+    if (copy.exitCode === 0) {
+      for (const file of await this.#files()) {
+        if (file.endsWith(suffix)) await fileSystem.remove(`${directory}/${file}`);
+      }
+      return;
+    }
+    const job = await output.open(podmanName(copy.owner), signal);
+    if (job === null) return;
+    const { lines, origin } = await this.#lastLinesOf(copy, ending);
+    await this.#write(suffix, { origin: `the failed rerun of ${origin}`, lines, repeats: latestRunOf(job) });
+  }
+
+  async #lastLinesOf(container: OwnContainer, ending: Ending): Promise<SavedLines> {
     const { exitCode, owner } = container;
     const log = await container.read(SAVED_LINES_MAX);
     const newest = new NewestLines(SAVED_LINES_MAX, SAVED_MAX_BYTES);
     for (const line of log?.lines ?? []) newest.add(line);
     const origin = `generation ${owner.generation}, which ${exitText(exitCode, ending)}was removed at ` +
-      new Date(clock.nowMs()).toISOString() + (log === null ? "; it logged to the device's journal" : "");
-    await this.#write({ deployment: owner.deployment, name: owner.container }, { origin, lines: newest.lines });
+      new Date(this.#options.clock.nowMs()).toISOString() + (log === null ? "; it logged to the device's journal" : "");
+    return { origin, lines: newest.lines };
   }
 
-  async #write(container: ContainerPath, saved: Decoded<typeof savedLines>): Promise<void> {
+  async #write(suffix: string, saved: SavedLines): Promise<void> {
     const { directory, fileSystem } = this.#options;
     await fileSystem.makeDirectory(directory, 0o700);
     await removeStaleTemps(fileSystem, directory);
     const files = await this.#files();
-    const suffix = suffixOf(container);
     const path = `${directory}/${parseInt(files.at(-1) ?? "0") + 1}${suffix}`;
     await replaceFile(fileSystem, path, Buffer.from(JSON.stringify(saved)), { mode: 0o600 });
     const staying = files.filter((file) => !file.endsWith(suffix)).slice(1 - SAVED_CONTAINERS_MAX);
@@ -121,4 +162,12 @@ function exitText(exitCode: number, { failedWith, wasStopped }: Ending): string 
 
 function suffixOf({ deployment, name }: ContainerPath): string {
   return `-${sha256Hex(`${deployment}/${name}`)}.json`;
+}
+
+function rerunSuffixOf({ owner }: OwnContainer): string {
+  return suffixOf({ deployment: owner.deployment, name: `${owner.container}/rerun` });
+}
+
+function latestRunOf({ id, startedAt = "" }: OwnContainer): string {
+  return `${id}@${Date.parse(startedAt)}`;
 }

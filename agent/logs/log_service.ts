@@ -48,7 +48,10 @@ interface LogServiceOptions {
   readonly agent: Pick<AgentLines, "lines">;
   readonly host: HostOutput;
   /** The logs of current and removed containers. Null when the agent manages no workloads. */
-  readonly containers: { readonly output: ContainerOutput; readonly lastWords: Pick<LastWords, "read"> } | null;
+  readonly containers: {
+    readonly output: ContainerOutput;
+    readonly lastWords: Pick<LastWords, "read" | "readFailedRerun">;
+  } | null;
   readonly clock: Clock;
   readonly log: Logger;
 }
@@ -158,6 +161,8 @@ export class LogService {
     const slot = { deployment: container.deployment, container: container.name };
     const present = await currentContainer(containers.output, slot, signal);
     if (present === null) throw notFound(`it has no container ${path}`);
+    const rerun = await containers.lastWords.readFailedRerun(present);
+    if (rerun !== null) return { ...linesWithin(rerun.lines, bounds), origin: rerun.origin };
     const log = await present.read(count, bounds);
     if (log !== null) return log;
     const command = shell`journalctl CONTAINER_ID=${present.id.slice(0, 12)}`;

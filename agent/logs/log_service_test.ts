@@ -55,7 +55,7 @@ function device() {
     const answer = decodeBytes(logAnswer, bytesOf(sent), LOG_ANSWER_MAX_BYTES);
     return { ...answer, texts: answer.lines.map(({ text }) => text) };
   }
-  return { add, ask, fileSystem, lastWords, log, service, time };
+  return { add, ask, containers, fileSystem, lastWords, log, service, time };
 }
 
 Deno.test("LogService selects the agent's lines by number, age and cursor", async () => {
@@ -185,13 +185,34 @@ Deno.test("LastWords keeps the last container of each name that has run, for 64 
   assertEquals([await lastWords.read(APP), (await fileSystem.list("/words")).length], [null, 64]);
 });
 
-Deno.test("LastWords keeps the lines of a failed job when the previous job has run again", async () => {
-  const { add, ask, lastWords } = device();
-  const owner = { deviceId: "d", deploymentId: "", ...APP, container: APP.name, generation: 1, specs: { v1: "" } };
-  for (const [text, changes] of [["fatal", {}], ["restored", { owner: rerunOf(owner) }]] as const) {
+Deno.test("a job's log is that of its failed rerun until it runs again, and --previous keeps the failed change", async () => {
+  const { add, ask, containers, lastWords } = device();
+  const owner = rerunOf({
+    deviceId: "d",
+    deploymentId: "",
+    ...APP,
+    container: APP.name,
+    generation: 1,
+    specs: { v1: "" },
+  });
+  async function runAndRemove(text: string, changes: Partial<OwnContainer> = {}): Promise<void> {
     add("web.app_next", [text], changes);
     await lastWords.save("web.app_next");
+    containers.delete("web.app_next");
   }
+  add("web.app", ["migrated"], { startedAt: "2026-06-01T00:00:00Z" });
+  await runAndRemove("fatal");
+  await runAndRemove("unknown revision", { owner });
+  const { origin, texts } = await ask({ container: APP });
+  assertEquals(texts, ["unknown revision"]);
+  assert(origin?.startsWith("the failed rerun of generation 1, which exited with code 3"), origin);
+
+  await runAndRemove("restored", { owner, exitCode: 0 });
+  assertEquals((await ask({ container: APP })).texts, ["migrated"]);
+
+  await runAndRemove("unknown revision", { owner });
+  add("web.app", ["restarted"], { startedAt: "2026-06-02T00:00:00Z" });
+  assertEquals((await ask({ container: APP })).texts, ["restarted"]);
   assertEquals((await ask({ container: APP, previous: true })).texts, ["fatal"]);
 });
 

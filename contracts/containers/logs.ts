@@ -103,7 +103,10 @@ export const logAnswer = object({
   ),
   cut: described("Whether older lines were left out to fit the size limit.", optional(flag)),
   late: described("Whether older lines were left out because the device read its journal too slowly.", optional(flag)),
-  origin: described("Which container 'previous' has found, and how it ended.", optional(detail)),
+  origin: described(
+    "For 'previous' or a failed rerun, which container the lines are from, and how it ended.",
+    optional(detail),
+  ),
   refusal: described("Why there are no lines.", optional(refusal)),
 });
 export type LogAnswer = Decoded<typeof logAnswer>;

@@ -156,10 +156,14 @@ export function* deploymentObstacles(deployment: FleetDeployment, view: FleetVie
     yield {
       ...common,
       code: "RerunFailed",
-      what: `A previous job could not restore its files on ${counted(status.failedReruns, "device")}`,
-      why: ["A release that was rolled back had run its own version of the job"],
+      what: `A previous job failed to run again on ${counted(status.failedReruns, "device")}`,
+      why: [
+        "A release that was rolled back had run its own version of the job",
+        "If the job is a migration, it may have found a newer schema than it knows; the job's log shows its output",
+      ],
       since: undefined,
-      next: "The containers run, but may serve files of that release until you release another version of the job",
+      next:
+        "The containers run, but may use that release's files or schema until you release another version of the job",
       ...suggest(devicesAction("deployment", metadata.name)),
     };
   }

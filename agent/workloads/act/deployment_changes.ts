@@ -160,8 +160,10 @@ export class DeploymentChanges {
     const applying = applyChange(change, {
       ...options,
       begin: () => announceStop({ kind: "change", change }),
-      noteRun: async ({ wanted }) =>
-        void await this.update(deploymentId, (record) => withSuccessorRun(record, wanted.name)),
+      noteRun: async ({ wanted }) => {
+        const records = [...this.#records.values()];
+        await this.update(deploymentId, (record) => withSuccessorRun(record, wanted.name, records));
+      },
       commit: async () =>
         void await this.update(deploymentId, (record) => commitSwitch(record, workload, clock.monotonicMs())),
       abandon: async (outcome) => {

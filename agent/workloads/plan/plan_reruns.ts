@@ -57,14 +57,38 @@ export type RerunStep =
   | { readonly kind: "stop"; readonly id: string; readonly error: string }
   | { readonly kind: "end"; readonly error?: string };
 
-/** Notes that a change has started its version of the container `name`, if that makes the old version run again. */
-export function withSuccessorRun(record: DeploymentRecord, name: string): DeploymentRecord {
-  const { current, reruns, switching } = record;
+/**
+ * Notes that a change has started its version of the container `name`, if that makes the old version run again.
+ *
+ * @param records The records of all deployments on the device
+ */
+export function withSuccessorRun(
+  record: DeploymentRecord,
+  name: string,
+  records: readonly DeploymentRecord[],
+): DeploymentRecord {
+  const { current, deploymentId, reruns, switching } = record;
   if (current === undefined || forbidsReruns(switching?.next)) return record;
   const old = current.containers.find((container) => container.name === name);
-  const hasOutput = old?.volumes?.some(({ readOnly }) => !readOnly) ?? false;
-  if (!hasOutput || !isAwaitedJob(name, current.containers)) return record;
+  if (old === undefined || !isAwaitedJob(name, current.containers)) return record;
+  const siblings = current.containers.filter((container) => container !== old);
+  const neighbours = records.filter((other) => other.deploymentId !== deploymentId).flatMap(containersOf);
+  if (!hasSharedOutput(old, [...siblings, ...neighbours])) return record;
   return { ...record, reruns: { ...reruns, [name]: {} } };
+}
+
+/** The containers that a deployment has in service, and those to which it is switching. */
+function containersOf({ current, switching }: DeploymentRecord): WorkloadContainer[] {
+  return [current, switching?.next].flatMap((workload) => workload?.containers ?? []);
+}
+
+/**
+ * Whether anything else may read what a job writes. Any program on the host may read a bind mount. A volume that only
+ * the job mounts has nothing to restore, and may hold a dump from before a migration, which a rerun would overwrite.
+ */
+function hasSharedOutput({ volumes = [] }: WorkloadContainer, others: readonly WorkloadContainer[]): boolean {
+  const mounted = others.flatMap((other) => other.volumes ?? []).map(({ source }) => source);
+  return volumes.some(({ readOnly, source, type }) => !readOnly && (type !== "named" || mounted.includes(source)));
 }
 
 /** A manifest that itself says `rollBack: false` declares that the old programs must not touch the new data. */

@@ -12,6 +12,7 @@ import {
   volume,
 } from "../../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
+import { entryOf } from "../../../testing/samples/workload_samples.ts";
 import { engineError } from "../../podman/engine_error.ts";
 import { keptWorkloads } from "../kept_workloads.ts";
 
@@ -23,7 +24,10 @@ function job(name: string, tag: string, more: Partial<WorkloadContainer> = {}): 
 
 /** The job writes the files that the server serves. */
 function stack(tag: string, ofJob: Partial<WorkloadContainer> = {}): WorkloadContainer[] {
-  return [job("build", tag, ofJob), app("web", tag, 80, { sharedNetwork: true, ...completed("build") })];
+  return [
+    job("build", tag, ofJob),
+    app("web", tag, 80, { sharedNetwork: true, ...volume(true), ...completed("build") }),
+  ];
 }
 
 async function assertRuns(world: WorkloadWorld, expected: string[], afterMs = 10_000): Promise<void> {
@@ -104,7 +108,7 @@ test("a rerun that fails is a note, which blocks neither the dependant nor an un
   await failRelease(world);
   await finish(world, "build 1", 3);
   await assertRuns(world, ["web 1"]);
-  const note = "build: the previous job could not restore its files: it exited with code 3";
+  const note = "build: the previous job failed to run again: it exited with code 3";
   assertStringIncludes(view(world)?.error ?? "", `right after starting; ${note}`);
   desire(world, stack("1"));
   await until(world, "ready");
@@ -336,6 +340,30 @@ test("a job without a writable mount does not run again", async (world) => {
   await failRelease(world, stack("2", volume(true)));
   await assertRuns(world, ["web 1"]);
 }, stack("1", volume(true)));
+
+const DUMPS = { type: "named", source: "dumps", target: "/dumps" } as const;
+const BACKUP = { volumes: [...volume(true).volumes, DUMPS] };
+const TO_HOST = { volumes: [DUMPS, { type: "bind", source: "/srv/www", target: "/www" } as const] };
+
+test("a job that writes only to a volume of its own does not run again", async (world) => {
+  await failRelease(world, stack("2", BACKUP));
+  await assertRuns(world, ["web 1"]);
+}, stack("1", BACKUP));
+
+test("a job that also writes to a folder of the host runs again", async (world) => {
+  await failRelease(world, stack("2", TO_HOST));
+  await assertRuns(world, ["build 1"]);
+}, stack("1", TO_HOST));
+
+test("a job whose volume only another deployment mounts runs again", async (world) => {
+  const reader = entryOf(2, [app("reader", "1", undefined, { volumes: [{ ...DUMPS, readOnly: true }] })]);
+  world.desire([entryOf(1, stack("1", BACKUP)), reader]);
+  await assertRuns(world, ["reader 1", "web 1"]);
+  world.desire([entryOf(1, stack("2", BACKUP), 2), reader]);
+  await assertRuns(world, ["build 2", "reader 1"]);
+  world.engine.exit(idOf(world, "build_next"), 1);
+  await assertRuns(world, ["build 1", "reader 1"]);
+}, stack("1", BACKUP));
 
 test("removing the deployment removes a rerun too", async (world) => {
   await failRelease(world);

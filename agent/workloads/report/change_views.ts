@@ -70,7 +70,7 @@ function withReruns(view: DeploymentView, plan: PassPlan): DeploymentView {
       awaitsOthers && owner.deploymentId === view.deploymentId && !jobs.includes(owner.container)
     );
   const failures = Object.entries(record?.failedReruns ?? {})
-    .map(([job, { error }]) => `${job}: the previous job could not restore its files: ${error}`);
+    .map(([job, { error }]) => `${job}: the previous job failed to run again: ${error}`);
   const note = failures.length === 0 ? undefined : bounded(failures.join("; "), NOTE_MAX_CHARS);
   const running = jobs.length === 0 ? [] : [`running the previous ${jobs.join(", ")} again`];
   const error = view.error && bounded([view.error, ...running, ...note ? [note] : []].join("; "));

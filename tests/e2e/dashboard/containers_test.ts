@@ -68,7 +68,10 @@ function logService(): LogService {
     }),
     containers: {
       output: { open: async () => ({ id: "1", owner, hasRun: true, exitCode: 0, read }) },
-      lastWords: { read: async () => ({ origin: "generation 1", lines: linesOf("out of paper") }) },
+      lastWords: {
+        read: async () => ({ origin: "generation 1", lines: linesOf("out of paper") }),
+        readFailedRerun: async () => null,
+      },
     },
     clock: systemClock,
     log: silentLogger,

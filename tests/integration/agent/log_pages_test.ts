@@ -44,7 +44,7 @@ async function device(directory: string, changeHost = (host: HostOutput) => host
   const service = new LogService({
     deviceId: "d",
     agent: { lines: [] },
-    containers: { output, lastWords: { read: () => Promise.resolve(null) } },
+    containers: { output, lastWords: { read: async () => null, readFailedRerun: async () => null } },
     host: changeHost(async (query) => {
       const answer = await updater.answer({ protocol: 1, request: "logs", ...query }, NEVER);
       assert(answer.ok && answer.log);

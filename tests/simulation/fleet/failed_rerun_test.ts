@@ -23,7 +23,7 @@ Deno.test("an old job that fails to run again shows in status, although the undo
   await world.run(30);
   await world.command("wait deployment/web --for condition=Ready --timeout 0");
   assertEquals(await codes(), [["RerunFailed", false]]);
-  assertStringIncludes(await world.command("deployment devices web"), "migrate: the previous job could not restore");
+  assertStringIncludes(await world.command("deployment devices web"), "migrate: the previous job failed to run again");
 
   await release(4);
   assertEquals(await codes(), []);
