@@ -119,6 +119,14 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
     "Targets on which a previous job has failed to run again after a rollback.",
     optional(integer(0)),
   ),
+  savedEdits: described(
+    "The local edits that changes have lately displaced from the targets' checkouts.",
+    optional(object({
+      devices: described("Targets that saved an edit in the four days up to 'lastAt'.", integer(0)),
+      lastDevice: described("The target that saved the latest edit.", deviceId),
+      lastAt: described("When that target saved it.", instant),
+    })),
+  ),
   outageSince: described("Since when enough targets have been unhealthy to count as an outage.", optional(instant)),
   lastOutage: described("Its last outage, without any current downtime.", optional(lastOutage)),
   hasRun: described(
@@ -169,6 +177,7 @@ export type FleetDeploymentStatus = {
   readonly waiting?: number;
   readonly unhealthy?: number;
   readonly failedReruns?: number;
+  readonly savedEdits?: { readonly devices: number; readonly lastDevice: string; readonly lastAt: string };
   readonly outageSince?: string;
   readonly lastOutage?: LastOutage;
   readonly hasRun?: boolean;

@@ -122,6 +122,7 @@ pure("FleetDeployment validates every field", () => {
     changedImages: ["registry.example/app:2"],
     valueChange: { type: "secret", name: "key", group: "edge", device: "device-1", action: "removed" },
     failedReruns: 1,
+    savedEdits: { devices: 1, lastDevice: "d1", lastAt: "2026-06-01T00:00:00.000Z" },
     secretProblems: [{ reason: "NotSet", secret: "key", devices: 1 }],
     placement: { allowedGroups: ["edge"], matchLabels: { site: "lab" }, generation: 2 },
     retained: { devices: 3, generation: 3, removeAt: at, placementDigest: "a".repeat(64) },
@@ -165,7 +166,7 @@ pure("a deployment status validates every field", () => {
     healthy: false,
     serving: "restored",
     limitedBy: "registry.example",
-    failedRerun: "build: the previous job could not restore its files",
+    failedRerun: "build: the previous job failed to run again",
     savedEdits: [{
       volume: "data",
       path: "/a",

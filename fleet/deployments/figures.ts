@@ -11,6 +11,7 @@ import type { RolloutCount } from "../rollout/rollout_history.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { type Outcome, Tally } from "../rollout/tally.ts";
 import { hasFailedByChange, isPresent } from "../rollout/target.ts";
+import { type SavedEditsSummary, summarizeSavedEdits } from "./new_saved_edits.ts";
 import type { DeploymentTargetState } from "./reports.ts";
 import type { Part, StagedDeployment } from "./staged_deployment.ts";
 import type { DeploymentStanding } from "./standing.ts";
@@ -32,6 +33,7 @@ export interface DeploymentSurvey {
   readonly unhealthy: number;
   /** The number of targets on which a previous job has failed to run again. Absent if there are none. */
   readonly failedReruns?: number;
+  readonly savedEdits?: SavedEditsSummary;
   readonly secretProblems?: SecretProblem[];
   readonly window?: WindowStatus | undefined;
   /** Whether any online target device is in the middle of installing a change. */
@@ -59,6 +61,7 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
     tally,
     unhealthy: count(({ isUnhealthy, version }) => isUnhealthy && version?.isOnline),
     failedReruns: failedReruns > 0 ? failedReruns : undefined,
+    savedEdits: summarizeSavedEdits(standings),
     secretProblems: secretProblems.length > 0 ? secretProblems : undefined,
     isUnderWay: all.some(({ version }) => version?.slot === "uses"),
     isRemoving: all.some(({ isLeaving }) => isLeaving),

@@ -8,6 +8,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceEntry, EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { DeploymentOnDevice } from "../ports/fleet_access.ts";
+import { editSavedAtMs } from "./new_saved_edits.ts";
 import { isRolledBack, serviceOf } from "./rolled_back.ts";
 import type { Outcome } from "../rollout/tally.ts";
 import { SOON_AFTER_MS } from "../rollout/target.ts";
@@ -36,6 +37,8 @@ export interface Report
   readonly isStarting?: true;
   /** Set if a previous job has failed to run again after a rollback. */
   readonly hasFailedRerun?: true;
+  /** When the device last saved a local edit, by the broker's clock. Absent if that was long before its report. */
+  readonly editSavedAtMs?: number;
   /** When the deployment entered the reported `phase`, by the device's clock. */
   readonly spell?: number;
   /** When a container last had an exit that is no failure, by the device's clock. */
@@ -66,6 +69,7 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
     error,
     failedContainer: status.failedContainer,
     hasFailedRerun: status.failedRerun !== undefined || undefined,
+    editSavedAtMs: editSavedAtMs(status, receivedAtMs),
     ...own,
   });
 }

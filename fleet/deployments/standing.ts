@@ -54,6 +54,8 @@ export interface DeploymentStanding {
   readonly isUnhealthy?: boolean;
   /** Set if a previous job has failed to run again on the device after a rollback. */
   readonly hasFailedRerun?: true;
+  /** When the device last saved a local edit, by the broker's clock. Absent if that was long before its report. */
+  readonly editSavedAtMs?: number;
   /** The device's progress in the rollout of the workload. Undefined if the deployment no longer targets the device. */
   readonly version?: Target | undefined;
   /** Set if the deployment no longer targets the device, and is about to be removed from it. */
@@ -198,6 +200,6 @@ export function workloadStanding(
 ): DeploymentStanding {
   const isWaiting = entry?.identity !== deploymentChange(deployment).identity;
   const outcome = isWaiting ? undefined : deploymentOutcome(entry, report);
-  const rerun = defined({ hasFailedRerun: report?.hasFailedRerun });
-  return { isWaiting, outcome, isUnhealthy: isUnhealthy(entry, report), ...rerun };
+  const reported = defined({ hasFailedRerun: report?.hasFailedRerun, editSavedAtMs: report?.editSavedAtMs });
+  return { isWaiting, outcome, isUnhealthy: isUnhealthy(entry, report), ...reported };
 }

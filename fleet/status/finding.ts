@@ -74,6 +74,7 @@ export const FINDING_CODES = [
   "DeploymentPaused",
   "SecretProblem",
   "RerunFailed",
+  "EditsSaved",
   "ImagesDiffer",
   "DevicesIneligible",
   "Conflict",

@@ -52,6 +52,7 @@ export function nextDeploymentStatus(
     // missing field would look like a status from an older version of the operator.
     unhealthy: unhealthy + failed > 0 ? unhealthy : undefined,
     failedReruns: facts.failedReruns,
+    savedEdits: facts.savedEdits,
     outageSince: isOut ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined,
     lastOutage: nextLastOutage(previous ?? {}, isOut, nowMs),
     hasRun: hasRun || undefined,

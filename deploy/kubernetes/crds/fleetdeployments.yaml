@@ -1139,6 +1139,34 @@ spec:
                   format: int64
                   minimum: 0
                   maximum: 9007199254740991
+                savedEdits:
+                  description: The local edits that changes have lately displaced from the targets' checkouts.
+                  type: object
+                  required:
+                    - devices
+                    - lastDevice
+                    - lastAt
+                  properties:
+                    devices:
+                      description: Targets that saved an edit in the four days up to 'lastAt'.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    lastDevice:
+                      description: The target that saved the latest edit. A device id (lower-case letters, digits and inner hyphens), up to 63
+                        characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                    lastAt:
+                      description: When that target saved it. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
                 outageSince:
                   description: Since when enough targets have been unhealthy to count as an outage. A UTC time such as
                     2026-01-31T12:00:00.000Z.

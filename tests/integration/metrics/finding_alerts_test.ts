@@ -21,6 +21,7 @@ const FINDINGS_OF_ALERT = {
     "DeploymentPaused",
     // The alert's `finding` label calls a rollback `DeploymentFailing`.
     "DeploymentRolledBack",
+    "EditsSaved",
     "NoTargets",
     "NotAccepted",
     "ReleasePaused",

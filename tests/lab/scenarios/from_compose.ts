@@ -168,6 +168,8 @@ async function releaseAndUndo(move: Move, convert: string): Promise<void> {
   await release({ version: "3", greeting: "released" }, "Ready");
   await assertServes(move, "3", "released");
   assertStringIncludes(await fetchDisplacedFlows(move), SAVED);
+  const isReported = async () => (await fleetctl("status")).includes("(EditsSaved)");
+  await waitUntil("status to report the saved edit", isReported, 60_000, 1_000);
 
   await fleetctl("deployment", "undo", "shop", "--to", "2", "--yes");
   await untilStackIs(fleetctl, "Ready");
