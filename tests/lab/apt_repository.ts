@@ -58,6 +58,52 @@ interface BuiltPackage {
   readonly control: string;
 }
 
+/** Builds a package into a folder. */
+export async function buildLabPackage(one: LabPackage, directory: string): Promise<BuiltPackage> {
+  const folder = await Deno.makeTempDir({ dir: directory, prefix: "package-" });
+  await Deno.chmod(folder, 0o755);
+  if (one.basedOn === undefined) await Deno.mkdir(`${folder}/DEBIAN`, { mode: 0o755 });
+  else await runProgram("dpkg-deb", ["--raw-extract", one.basedOn, folder]);
+  const control = [
+    `Package: ${one.name}`,
+    `Version: ${one.version}`,
+    "Architecture: all",
+    "Maintainer: Lab <lab@localhost>",
+    "Section: misc",
+    "Priority: optional",
+    ...(one.depends === undefined ? [] : [`Depends: ${one.depends}`]),
+    ...(one.conflicts === undefined ? [] : [`Conflicts: ${one.conflicts}`]),
+    "Description: a package of the lab",
+    ...(one.remark === undefined ? [] : [` ${one.remark}`]),
+  ].join("\n");
+  await Deno.writeTextFile(`${folder}/DEBIAN/control`, `${control}\n`);
+  const files = { [`usr/share/${one.name}/version`]: `${one.version}\n`, ...one.files };
+  for (const [path, content] of Object.entries(files)) {
+    await Deno.mkdir(`${folder}/${path.slice(0, path.lastIndexOf("/"))}`, { recursive: true, mode: 0o755 });
+    if (typeof content !== "string") await Deno.writeFile(`${folder}/${path}`, content);
+    else await Deno.writeTextFile(`${folder}/${path}`, content, { mode: content.startsWith("#!") ? 0o755 : 0o644 });
+  }
+  if (one.payloadBytes !== undefined) {
+    const bytes = new Uint8Array(one.payloadBytes);
+    for (let at = 0; at < bytes.byteLength; at += 65_536) crypto.getRandomValues(bytes.subarray(at, at + 65_536));
+    await Deno.mkdir(`${folder}/srv/${one.name}`, { recursive: true, mode: 0o755 });
+    await Deno.writeFile(`${folder}/srv/${one.name}/payload`, bytes);
+  }
+  if (one.conffiles !== undefined) {
+    await Deno.writeTextFile(`${folder}/DEBIAN/conffiles`, one.conffiles.map((path) => `/${path}\n`).join(""));
+  }
+  for (const name of ["preinst", "postinst", "postrm"] as const) {
+    if (one[name] === undefined) continue;
+    await Deno.writeTextFile(`${folder}/DEBIAN/${name}`, `#!/bin/sh\nset -e\n${one[name]}\n`, { mode: 0o755 });
+  }
+  const fileName = `${one.name}_${one.version}_all.deb`;
+  const path = `${directory}/${fileName}`;
+  await runProgram("dpkg-deb", ["--build", "--root-owner-group", "-Znone", folder, path]);
+  const bytes = await Deno.readFile(path);
+  await Deno.remove(folder, { recursive: true });
+  return { name: one.name, fileName, bytes, control };
+}
+
 /** A signed apt repository. */
 export class AptRepository implements AsyncDisposable {
   readonly #directory: string;
@@ -126,49 +172,8 @@ export class AptRepository implements AsyncDisposable {
   }
 
   /** Builds a package, without putting it into the repository. */
-  async build(one: LabPackage): Promise<BuiltPackage> {
-    const folder = await Deno.makeTempDir({ dir: this.#directory, prefix: "package-" });
-    await Deno.chmod(folder, 0o755);
-    if (one.basedOn === undefined) await Deno.mkdir(`${folder}/DEBIAN`, { mode: 0o755 });
-    else await runProgram("dpkg-deb", ["--raw-extract", one.basedOn, folder]);
-    const control = [
-      `Package: ${one.name}`,
-      `Version: ${one.version}`,
-      "Architecture: all",
-      "Maintainer: Lab <lab@localhost>",
-      "Section: misc",
-      "Priority: optional",
-      ...(one.depends === undefined ? [] : [`Depends: ${one.depends}`]),
-      ...(one.conflicts === undefined ? [] : [`Conflicts: ${one.conflicts}`]),
-      "Description: a package of the lab",
-      ...(one.remark === undefined ? [] : [` ${one.remark}`]),
-    ].join("\n");
-    await Deno.writeTextFile(`${folder}/DEBIAN/control`, `${control}\n`);
-    const files = { [`usr/share/${one.name}/version`]: `${one.version}\n`, ...one.files };
-    for (const [path, content] of Object.entries(files)) {
-      await Deno.mkdir(`${folder}/${path.slice(0, path.lastIndexOf("/"))}`, { recursive: true, mode: 0o755 });
-      if (typeof content !== "string") await Deno.writeFile(`${folder}/${path}`, content);
-      else await Deno.writeTextFile(`${folder}/${path}`, content, { mode: content.startsWith("#!") ? 0o755 : 0o644 });
-    }
-    if (one.payloadBytes !== undefined) {
-      const bytes = new Uint8Array(one.payloadBytes);
-      for (let at = 0; at < bytes.byteLength; at += 65_536) crypto.getRandomValues(bytes.subarray(at, at + 65_536));
-      await Deno.mkdir(`${folder}/srv/${one.name}`, { recursive: true, mode: 0o755 });
-      await Deno.writeFile(`${folder}/srv/${one.name}/payload`, bytes);
-    }
-    if (one.conffiles !== undefined) {
-      await Deno.writeTextFile(`${folder}/DEBIAN/conffiles`, one.conffiles.map((path) => `/${path}\n`).join(""));
-    }
-    for (const name of ["preinst", "postinst", "postrm"] as const) {
-      if (one[name] === undefined) continue;
-      await Deno.writeTextFile(`${folder}/DEBIAN/${name}`, `#!/bin/sh\nset -e\n${one[name]}\n`, { mode: 0o755 });
-    }
-    const fileName = `${one.name}_${one.version}_all.deb`;
-    const path = `${this.#directory}/${fileName}`;
-    await runProgram("dpkg-deb", ["--build", "--root-owner-group", "-Znone", folder, path]);
-    const bytes = await Deno.readFile(path);
-    await Deno.remove(folder, { recursive: true });
-    return { name: one.name, fileName, bytes, control };
+  build(one: LabPackage): Promise<BuiltPackage> {
+    return buildLabPackage(one, this.#directory);
   }
 
   async #publish(): Promise<void> {

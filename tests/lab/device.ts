@@ -12,6 +12,8 @@ export interface LabDeviceOptions {
   readonly binds: Readonly<Record<string, string>>;
   /** Whether a container uses this machine's network instead of its own, so that others can reach it. Default no */
   readonly sharesNetwork?: boolean;
+  /** Whether a container's root is a copy of the image on ext4, instead of an overlay on the image. Default no */
+  readonly hasPlainRoot?: boolean;
 }
 
 /** How a command on a device ended. */

@@ -30,10 +30,15 @@ const CUT_DISK = `open(my $root, "<", $ARGV[0]) or die "Cannot cut: $!\\n";
 my $flags = pack("L", 2); # Perl writes to this argument, and dies if it is a constant.
 ioctl($root, 0x8004587d, $flags) or die "Cannot cut: $!\\n"`;
 
+/** Mounts the disk itself as the root if it holds a system, and otherwise as an overlay on the image. */
 const MOUNT_ROOT = `mount -o loop,noinit_itable "$directory/disk.img" "$directory/disk"
-mkdir -p "$directory/disk/upper" "$directory/disk/work"
 mkdir -p -m 1777 "$directory/disk/containers"
-mount -t overlay overlay -o "lowerdir=$image,upperdir=$directory/disk/upper,workdir=$directory/disk/work" "$directory/root"`;
+if [ -d "$directory/disk/etc" ]; then
+  mount --bind "$directory/disk" "$directory/root"
+else
+  mkdir -p "$directory/disk/upper" "$directory/disk/work"
+  mount -t overlay overlay -o "lowerdir=$image,upperdir=$directory/disk/upper,workdir=$directory/disk/work" "$directory/root"
+fi`;
 
 /*
  * The keeper of one device that is on. Each device has control groups of its own: two systems that manage the same ones
@@ -130,8 +135,9 @@ export class LabDevice extends Device {
     const disk = `${directory}/disk.img`;
     await Deno.writeFile(disk, new Uint8Array());
     await Deno.truncate(disk, DISK_BYTES);
+    const contents = options.hasPlainRoot ? ["-d", imagePath(options.system)] : [];
     const command = options.copyOf === undefined
-      ? new Deno.Command("mkfs.ext4", { args: ["-q", "-m", "0", "-e", "remount-ro", disk] })
+      ? new Deno.Command("mkfs.ext4", { args: ["-q", "-m", "0", "-e", "remount-ro", ...contents, disk] })
       : new Deno.Command("cp", { args: ["--sparse=always", `${options.copyOf.directory}/disk.img`, disk] });
     const { success, stderr } = await command.output();
     if (!success) throw new Error(`Cannot make the device's disk: ${new TextDecoder().decode(stderr)}`);

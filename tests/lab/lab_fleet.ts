@@ -20,9 +20,9 @@ import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";
 import { startShippedServer } from "../../testing/servers/nats/nats_server.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { BEHAVIOUR_FILE, type LabBehaviour, labPrelude } from "./lab_agent.ts";
-import { type Device, type DeviceKind, type DeviceRun, withoutMemoryWarning } from "./device.ts";
+import { type Device, type DeviceKind, type DeviceRun, type LabDeviceOptions, withoutMemoryWarning } from "./device.ts";
 import { CONTAINERS } from "./lab_device.ts";
-import { type LabSystem, systemArchitecture } from "./lab_image.ts";
+import { systemArchitecture } from "./lab_image.ts";
 import { buildLabProgram, type LabProgram } from "../../testing/builds/lab_program.ts";
 import { makeLabRelease } from "./lab_release.ts";
 import { deviceDeno } from "../../testing/builds/lab_toolchain.ts";
@@ -40,8 +40,7 @@ export const AGENT = "fleet-agent.service";
 export const UPDATER = "fleet-updater.service";
 
 /** What a lab fleet is made of. */
-export interface LabFleetOptions {
-  readonly system: LabSystem;
+export interface LabFleetOptions extends Pick<LabDeviceOptions, "system" | "hasPlainRoot"> {
   /** Default containers */
   readonly kind?: DeviceKind;
   /** Version that the device begins with. Default `1.0.0` */
@@ -136,10 +135,10 @@ export class LabFleet implements AsyncDisposable {
       form: options.form ?? "script",
       commit: options.commit,
     } as const;
-    const { kind = CONTAINERS } = options;
+    const { kind = CONTAINERS, hasPlainRoot = false } = options;
     await using stack = new AsyncDisposableStack();
     const deno = await deviceDeno(systemArchitecture(options.system), () => {});
-    const device = stack.use(await kind.create({ system: options.system, binds: { [DENO_COPY]: deno } }));
+    const device = stack.use(await kind.create({ system: options.system, hasPlainRoot, binds: { [DENO_COPY]: deno } }));
     // Its files are in the device's folder, where they go with it.
     const directory = `${device.directory}/fleet`;
     await Deno.mkdir(directory);

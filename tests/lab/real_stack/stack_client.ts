@@ -12,7 +12,6 @@ import { LabDevice } from "../lab_device.ts";
 import { ClientRecord } from "./client_record.ts";
 import { STACK_PORT } from "./real_stack.ts";
 
-const PAUSE_MS = 250;
 /** So many good rounds in a row show that an outage is over. */
 const STEADY_ROUNDS = 8;
 const SERVED_TIMEOUT_MS = 180_000;
@@ -32,10 +31,11 @@ export class StackClient implements AsyncDisposable {
   #isClosed = false;
   #lastError = "";
 
-  constructor(device: Device) {
+  /** A longer pause between rounds saves CPU time, and measures outages less exactly. */
+  constructor(device: Device, pauseMs = 250) {
     assert(device instanceof LabDevice, "the client needs a device that is a container");
     this.#device = device;
-    this.#running = this.#run();
+    this.#running = this.#run(pauseMs);
   }
 
   /**
@@ -55,7 +55,7 @@ export class StackClient implements AsyncDisposable {
     return record.outagesMs.splice(0);
   }
 
-  async #run(): Promise<void> {
+  async #run(pauseMs: number): Promise<void> {
     // Counting from the time keeps the rows apart from those of an earlier client.
     for (let row = Date.now(); !this.#isClosed; row++) {
       const startMs = performance.now();
@@ -63,7 +63,7 @@ export class StackClient implements AsyncDisposable {
       const listing = isStored ? await this.ask("GET", "/api/sales") : undefined;
       const rows = listing?.split(" ").map(Number);
       this.record.add({ startMs, endMs: performance.now(), acknowledged: isStored ? row : undefined, rows });
-      await pause(PAUSE_MS);
+      await pause(pauseMs);
     }
   }
 

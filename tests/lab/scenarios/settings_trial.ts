@@ -8,37 +8,17 @@
  */
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { dirname } from "node:path";
-import { setTimeout as pause } from "node:timers/promises";
-import { API_VERSION } from "../../../contracts/resources/resource.ts";
-import { fleetAccountsConfig } from "../../../testing/servers/nats/server_config.ts";
-import { deviceDeno } from "../../../testing/builds/lab_toolchain.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
-import type { Device } from "../device.ts";
-import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
-import { GROUP } from "../lab_operator.ts";
-import { commandsUnder, type PackageLab, withSubscription } from "../package_lab.ts";
-import { RealStack, STACK_TOOLS } from "../real_stack/real_stack.ts";
-import { StackClient } from "../real_stack/stack_client.ts";
+import { DEVICE_ID } from "../lab_fleet.ts";
+import { withSubscription } from "../package_lab.ts";
 import type { Scenario } from "../scenario.ts";
+import { cutAfterSyncs, keepOn } from "../trials/power.ts";
+import { SETTINGS_GUARD, shortTrial } from "../trials/guard.ts";
+import { BAD_FSTAB, type Files, guidePin, publishSettings } from "../trials/settings.ts";
+import { FLEET_KEY, FLEET_SOURCE, runParts, type Shop, SHOP_TOOLS, withShop } from "../trials/shop.ts";
 
-const SECOND_ID = "lab-2";
-const SECOND_GROUP = "rest";
-const GUARD = "/etc/harmony-fleet-settings";
-const GUARD_LINK = "/etc/systemd/system/sysinit.target.wants/fleet-settings-trial.service";
-const SHORT_TRIAL = "etc/systemd/system/fleet-settings-trial.service.d/short.conf";
-const FLEET_SOURCE = "/etc/apt/sources.list.d/harmony-fleet.sources";
-const FLEET_KEY = "/etc/apt/keyrings/harmony-fleet.asc";
-const CERTIFICATE = "usr/local/share/ca-certificates/lab.crt";
-const TASK_TIMEOUT_MS = 6 * 60_000;
-
-type Files = Readonly<Record<string, string>>;
-
-const BAD_FSTAB: Files = { "etc/fstab": "data /mnt/data mistyped defaults 0 0\n" };
-
-function shortTrial(seconds: number): string {
-  return `[Service]\nEnvironment=TRIAL_SECONDS=${seconds}\n`;
-}
+const SHORT_TRIAL = `etc/${SETTINGS_GUARD.dropIn}`;
 
 /** Settings that run a command before the network is up. Their own trial is short, but not that of the good ones. */
 function atBoot(command: string, trialSeconds: number): Files {
@@ -48,109 +28,6 @@ function atBoot(command: string, trialSeconds: number): Files {
     "etc/systemd/system/multi-user.target.wants/fault.service": "../fault.service",
     [SHORT_TRIAL]: shortTrial(trialSeconds),
   };
-}
-
-/** Switches a device on whenever it is off, until it is disposed of. */
-function keepOn(device: Device): AsyncDisposable {
-  let isClosed = false;
-  const running = (async () => {
-    while (!isClosed) {
-      // A boot that the guard ends early counts as failed.
-      if (!device.isOn) await device.boot().catch(() => {});
-      await pause(200);
-    }
-  })();
-  return { [Symbol.asyncDispose]: () => (isClosed = true, running) };
-}
-
-/** Publishes the example with these additions, as the guide says. */
-async function publishSettings(lab: LabFleet, packages: PackageLab, files: Files, depends?: string): Promise<void> {
-  const { directory, artifactCaFile } = lab.fleet;
-  await packages.type(`rm -rf settings; ${commandsUnder("Describe the settings", "docs/guides/settings.md")}`);
-  await packages.type(`sed -i '${depends ? `s/^Depends:.*/Depends: ${depends}/` : "/^Depends:/d"}' settings/control`);
-  const all = { ...files, [CERTIFICATE]: await Deno.readTextFile(artifactCaFile) };
-  for (const [path, text] of Object.entries(all)) {
-    await Deno.mkdir(dirname(`${directory}/settings/files/${path}`), { recursive: true });
-    await Deno.writeTextFile(`${directory}/settings/files/${path}`, text);
-  }
-  await packages.type("release/deploy/apt/build-settings.sh settings /srv/harmony-fleet/apt");
-  await packages.sign();
-}
-
-async function untilGuardIs(device: Device, ...states: readonly string[]): Promise<void> {
-  const isThere = async () => {
-    const record = await Deno.readTextFile(device.hostPath(`${GUARD}/record`)).catch(() => "");
-    return states.some((state) => record.startsWith(`state=${state}\n`));
-  };
-  await waitUntil(`the guard to be ${states.join(" or ")}`, isThere, TASK_TIMEOUT_MS, 500);
-}
-
-/** The two devices, and what a team does with their settings. */
-class Shop {
-  /** The name of the settings that both devices should have. Empty before the first good ones. */
-  #good = "";
-  #tasks = 0;
-
-  constructor(
-    readonly lab: LabFleet,
-    readonly second: Device,
-    readonly packages: PackageLab,
-    readonly client: StackClient,
-  ) {}
-
-  publish(name: string, files: Files = {}, depends?: string): Promise<void> {
-    return publishSettings(this.lab, this.packages, { ...files, "etc/settings-name": name }, depends);
-  }
-
-  async startTask(): Promise<void> {
-    const groups = ["--group", GROUP, "--group", SECOND_GROUP];
-    await this.packages.fleetctl("task", "run", `task-${++this.#tasks}`, ...groups, "--yes");
-  }
-
-  /** Waits for the latest task to end, and returns its reason and its last error. */
-  async taskEnd(): Promise<string> {
-    const ended = async () => {
-      const { status } = JSON.parse(await this.packages.fleetctl("get", "task", `task-${this.#tasks}`, "-o", "json"));
-      return ["Complete", "Failed"].includes(status?.phase) ? `${status.reason} ${status.lastError ?? ""}` : null;
-    };
-    return await waitUntil("the task to end", ended, TASK_TIMEOUT_MS, 3_000);
-  }
-
-  /** Runs a task that must stop at the canary, with an error that matches. */
-  async assertStops(error: RegExp): Promise<void> {
-    await this.startTask();
-    await this.assertStopped(error);
-  }
-
-  async assertStopped(error: RegExp): Promise<void> {
-    const end = await this.taskEnd();
-    assertMatch(end, /^CanaryFailed /);
-    assertMatch(end, error);
-    await this.#assertRunning();
-  }
-
-  /** Runs a task that must bring these settings to both devices. */
-  async assertReachesBoth(name: string): Promise<void> {
-    await this.startTask();
-    assertMatch(await this.taskEnd(), /^AllSucceeded/);
-    this.#good = name;
-    await this.#assertRunning();
-  }
-
-  /** Checks that the canary serves its client, and that both devices have exactly the good settings. */
-  async #assertRunning(): Promise<void> {
-    // Until the guard has disabled itself, it may still reboot the device, or enter a state in which the power is cut.
-    const isGuardDone = () => this.lab.device.sh(`test ! -L ${GUARD_LINK}`).then(() => true, () => false);
-    await waitUntil("the guard to finish", isGuardDone, TASK_TIMEOUT_MS, 1_000);
-    await this.lab.agentReady(await this.lab.selected(), 120_000);
-    await this.client.served("1");
-    const look = `cat /etc/settings-name 2>/dev/null || :; grep -s mistyped /etc/fstab || :
-      find /etc/systemd/system -name fault.service; ! systemctl is-active --quiet delete-old-logs.timer || echo ' timer'
-      ! grep -qF "$(sed -n 2p /${CERTIFICATE} 2>/dev/null || echo none-)" /etc/ssl/certs/ca-certificates.crt || echo CA`;
-    for (const device of [this.lab.device, this.second]) {
-      assertEquals(await device.sh(look), this.#good && `${this.#good} timer\nCA`);
-    }
-  }
 }
 
 /** The first package is bad, and arrives in the same task as a new updater. */
@@ -197,10 +74,10 @@ async function outage(shop: Shop): Promise<void> {
   await device.sh(`mkdir -p /${dirname(SHORT_TRIAL)}`);
   await device.write(`/${SHORT_TRIAL}`, shortTrial(15));
   await shop.startTask();
-  await untilGuardIs(device, "armed", "trial");
+  await SETTINGS_GUARD.until(device, "armed", "trial");
   await server.pause();
   try {
-    await untilGuardIs(device, "offline");
+    await SETTINGS_GUARD.until(device, "offline");
     await device.sh(`rm /${SHORT_TRIAL}; sync -f /etc`);
   } finally {
     server.resume();
@@ -212,13 +89,6 @@ async function outage(shop: Shop): Promise<void> {
 async function mistypedDependency(shop: Shop): Promise<void> {
   await shop.publish("bad", {}, "mistyped");
   await shop.assertStops(/SettingsNotInstalled: .*Depends: mistyped/);
-}
-
-/** The pin of the guide, for another source package and version. */
-function guidePin(source: string, version: string): Files {
-  const commands = commandsUnder("Keep a bad package from the fleet", "docs/guides/settings.md");
-  const [, path = "", pin = ""] = /settings\/files\/(\S+) <<EOF\n(.*)EOF/s.exec(commands) ?? [];
-  return { [path]: pin.replace(/src:\S+/, `src:${source}`).replace(/version \S+/, `version ${version}`) };
 }
 
 /** A patch and the pin that forbids it are published together. */
@@ -243,37 +113,13 @@ async function pinnedPackage(shop: Shop): Promise<void> {
   assertMatch(await packages.fleetctl("describe", "device", DEVICE_ID), /Packages:? +2 upgraded/);
 }
 
-/** Stands in for `sync`. Once the guard's record is on disk, it holds the guard until the lab lets it go on. */
-const HOLDING_SYNC = `#!/bin/sh
-/usr/bin/sync.real "$@" || exit
-[ "$*" = '-- ${GUARD}/' ] || exit 0
-head -n 1 ${GUARD}/record >/run/lab-next 2>/dev/null && mv /run/lab-next /run/lab-held
-while [ -e /run/lab-held ]; do sleep 0.05; done
-`;
-
-/** Cuts the canary's power in each of these states, the first time that the guard enters it from `unpacking` on. */
-function cutInEachState(device: Device, uncut: Set<string>): AsyncDisposable {
-  let isClosed = false;
-  const running = (async () => {
-    while (!isClosed) {
-      const path = device.hostPath("/run/lab-held");
-      const state = (await Deno.readTextFile(path).catch(() => null))?.trim().replace("state=", "");
-      const isDue = state !== undefined && (state === "unpacking" || !uncut.has("unpacking")) && uncut.delete(state);
-      if (isDue) await device.cut();
-      else if (state !== undefined) await Deno.remove(path).catch(() => {});
-      await pause(50);
-    }
-  })();
-  return { [Symbol.asyncDispose]: () => (isClosed = true, running) };
-}
-
+/** Cuts the canary's power in each state, the first time that the guard enters it from `unpacking` on. */
 async function powerCuts(shop: Shop): Promise<void> {
-  const { device, fleet: { directory } } = shop.lab;
-  const table = await Deno.readTextFile(`${directory}/release/deploy/apt/settings/guard/states.sh`);
-  const uncut = new Set(table.matchAll(/^(\w+) +(?:good|new|mixed) /gm).map(([, state = ""]) => state));
-  await device.write("/usr/bin/sync.holding", HOLDING_SYNC, "0755");
-  await device.sh("cd /usr/bin; cp sync sync.real; mv sync.holding sync; sync -f .");
-  await using _cuts = cutInEachState(device, uncut);
+  const uncut = new Set(await SETTINGS_GUARD.states());
+  const { folder } = SETTINGS_GUARD;
+  const printState = `[ "$*" != '-- ${folder}/' ] || sed -n 's/^state=//p' ${folder}/record`;
+  const isDue = (state: string) => (state === "unpacking" || !uncut.has("unpacking")) && uncut.delete(state);
+  await using _cuts = await cutAfterSyncs(shop.lab.device, printState, isDue);
   await shop.publish("bad", BAD_FSTAB);
   // The first cut hits dpkg before it has unpacked anything, and the second once it has configured the package. In the
   // third task, a cut hits the guard while it puts the undecided settings back.
@@ -282,7 +128,6 @@ async function powerCuts(shop: Shop): Promise<void> {
   await shop.publish("corrected");
   await shop.assertReachesBoth("corrected");
   assertEquals([...uncut], [], "states without a power cut");
-  await device.sh("mv /usr/bin/sync.real /usr/bin/sync");
 }
 
 const PARTS = {
@@ -296,58 +141,13 @@ const PARTS = {
   "power-cuts": powerCuts,
 };
 
-/** Installs a second device, without Podman, and subscribes it as the canary is. */
-async function addSecondDevice(lab: LabFleet, { fleetctl }: PackageLab, second: Device): Promise<void> {
-  const { operatorPassword, passwords, server } = lab.fleet;
-  await server.reload(fleetAccountsConfig({
-    programs: [{ user: "operator", password: operatorPassword }],
-    devices: [DEVICE_ID, SECOND_ID].map((deviceId) => ({ deviceId, password: passwords.get(DEVICE_ID) ?? "" })),
-  }));
-  await second.boot();
-  await second.exec(["systemctl", "is-system-running", "--wait"]);
-  const configuration = lab.configuration.replaceAll(DEVICE_ID, SECOND_ID);
-  await second.sh(
-    `sh /mnt/share/release-1.0.0-script/install.sh --form script --deno ${lab.denoCopy} ${configuration}`,
-  );
-  await second.sh("rm -rf /etc/apt/sources.list /etc/apt/sources.list.d/*; mkdir -p /etc/apt/keyrings");
-  for (const path of [FLEET_SOURCE, FLEET_KEY]) await second.write(path, `${await lab.device.sh(`cat ${path}`)}\n`);
-  const resource = { apiVersion: API_VERSION, kind: "Device", metadata: { name: SECOND_ID } };
-  const manifest = JSON.stringify({ ...resource, spec: { groups: [SECOND_GROUP] } });
-  await Deno.writeTextFile(`${lab.fleet.directory}/second.json`, manifest);
-  await fleetctl("apply", "-f", "second.json");
-}
-
 export const SETTINGS_TRIAL: Scenario = {
   name: "settings-trial",
   title:
     "a canary undoes a wrong address, firewall, fstab and source, and survives an outage and a power cut in each state",
   options: { setupOptions: "--podman", startTimeoutSec: 90 },
-  tools: [...REPOSITORY_TOOLS, ...STACK_TOOLS, "apt-ftparchive"],
-  run: (lab, note) =>
-    withSubscription(lab, {}, async (packages) => {
-      await using stack = await RealStack.start(lab);
-      const binds = {
-        [lab.denoCopy]: await deviceDeno(lab.arch, () => {}),
-        "/mnt/share": `${lab.fleet.directory}/share`,
-      };
-      await using second = await lab.kind.create({ system: lab.device.system, binds });
-      await addSecondDevice(lab, packages, second);
-      await stack.release(packages.fleetctl);
-      await using client = new StackClient(lab.device);
-      await using _canaryOn = keepOn(lab.device);
-      await using _secondOn = keepOn(second);
-      const shop = new Shop(lab, second, packages, client);
-      const chosen = Deno.env.get("HARMONY_LAB_PARTS")?.split(",");
-      for (const [name, part] of Object.entries(PARTS)) {
-        if (chosen?.includes(name) === false) continue;
-        const startMs = performance.now();
-        await part(shop).catch(async (cause) => {
-          const log = await lab.device.exec(["journalctl", "-n", "60", "-u", "fleet-settings-trial"]);
-          throw new Error(`The part ${name} failed. The guard's log:\n${log.stdout}`, { cause });
-        });
-        note(`${name}_s`, Math.round((performance.now() - startMs) / 1_000));
-      }
-    }),
+  tools: SHOP_TOOLS,
+  run: (lab, note) => withShop(lab, {}, (shop) => runParts(shop, PARTS, note)),
 };
 
 export const SETTINGS_OLDER_UPDATER: Scenario = {
@@ -363,7 +163,7 @@ export const SETTINGS_OLDER_UPDATER: Scenario = {
       for (const [files, verdict, found] of steps) {
         await publishSettings(lab, packages, files);
         await packages.startRun();
-        await untilGuardIs(lab.device, verdict);
+        await SETTINGS_GUARD.until(lab.device, verdict);
         // An older updater knows nothing of the verdict.
         assertEquals(await packages.runPhase(), "Complete");
         await lab.agentReady("1.0.0");

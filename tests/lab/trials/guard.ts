@@ -1,0 +1,62 @@
+/**
+ * The guards of a device, as the host sees them. Reading their files also works while the device shuts down.
+ *
+ * @module
+ */
+import { readdir } from "node:fs/promises";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import type { Device } from "../device.ts";
+
+/** How long a task may take, with all its reboots. */
+export const TASK_TIMEOUT_MS = 10 * 60_000;
+
+/** Where a device keeps its system during an upgrade's trial. */
+export const KEPT_SYSTEM = "/.harmony-fleet-kept";
+
+const TABLE = new URL("../../../deploy/apt/settings/guard/states.sh", import.meta.url);
+
+/** The text of a drop-in that lowers the length of a trial. */
+export function shortTrial(seconds: number): string {
+  return `[Service]\nEnvironment=TRIAL_SECONDS=${seconds}\n`;
+}
+
+class Guard {
+  readonly folder: string;
+  readonly unit: string;
+  /** The path for {@link shortTrial}, from `/etc` or `/usr/lib`. */
+  readonly dropIn: string;
+  readonly #statePrefix: string;
+
+  constructor(name: string, statePrefix: string) {
+    this.folder = `/etc/harmony-fleet-${name}`;
+    this.unit = `fleet-${name}-trial.service`;
+    this.dropIn = `systemd/system/${this.unit}.d/short.conf`;
+    this.#statePrefix = statePrefix;
+  }
+
+  /** Lists the guard's states, from the product's table. */
+  async states(): Promise<string[]> {
+    const table = await Deno.readTextFile(TABLE);
+    return table.match(new RegExp(`^${this.#statePrefix}[a-z]+(?= +(?:good|new|mixed) )`, "gm")) ?? [];
+  }
+
+  /** Waits until the guard is in one of these states. */
+  async until(device: Device, ...states: readonly string[]): Promise<void> {
+    const isThere = async () => {
+      const record = await Deno.readTextFile(device.hostPath(`${this.folder}/record`)).catch(() => "");
+      return states.some((state) => record.startsWith(`state=${state}\n`));
+    };
+    await waitUntil(`the guard to be ${states.join(" or ")}`, isThere, TASK_TIMEOUT_MS, 200);
+  }
+
+  /** Waits until the guard has disabled itself. Before that, it may still reboot the device or change its state. */
+  async finished(device: Device): Promise<void> {
+    const isDisabled = () =>
+      readdir(device.hostPath("/etc/systemd/system/sysinit.target.wants"))
+        .then((units) => !units.includes(this.unit), () => false);
+    await waitUntil(`${this.unit} to finish`, isDisabled, TASK_TIMEOUT_MS, 200);
+  }
+}
+
+export const SETTINGS_GUARD = new Guard("settings", "");
+export const UPGRADE_GUARD = new Guard("upgrade", "system-");
