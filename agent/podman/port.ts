@@ -70,6 +70,11 @@ export interface EngineContainer {
    */
   readonly restarts?: number;
   /**
+   * The exit code of the previous run, if the restart policy has started the run that is going now. Absent if the
+   * engine cannot tell.
+   */
+  readonly previousExitCode?: number;
+  /**
    * Whether the container's last failure was an out-of-memory kill. `possible` if the container has a memory limit and
    * the engine cannot tell.
    */

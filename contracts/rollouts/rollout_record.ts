@@ -158,6 +158,7 @@ const canary = object({
     pausedAt: optional(instant),
     reboots: optional(integer(1)),
     excusedExit: optional(integer(0)),
+    comeback: optional(oneOf(["awaited", "seen"])),
   })),
 });
 /** A device that gets a change first. */
@@ -185,6 +186,8 @@ export type Canary = {
     readonly reboots?: number;
     /** Identifies the last excused exit of a container that the soak has seen. Another one makes it start over. */
     readonly excusedExit?: number;
+    /** Set if a container was starting again when the soak's time was up. The soak ends once it is `seen` to be up. */
+    readonly comeback?: "awaited" | "seen";
   };
 };
 

@@ -35,6 +35,8 @@ export interface Report
   readonly error?: string;
   /** Set while the device is applying the deployment and at least one container is not up yet. */
   readonly isStarting?: true;
+  /** Set while the deployment stays `ready`, although a container is not up yet after a restart that was no crash. */
+  readonly isComingBack?: true;
   /** Set if a previous job has failed to run again after a rollback. */
   readonly hasFailedRerun?: true;
   /** When the device last saved a local edit, by the broker's clock. Absent if that was long before its report. */
@@ -68,10 +70,15 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
     reason,
     error,
     failedContainer: status.failedContainer,
+    isComingBack: isComingBack(status) || undefined,
     hasFailedRerun: status.failedRerun !== undefined || undefined,
     editSavedAtMs: editSavedAtMs(status, receivedAtMs),
     ...own,
   });
+}
+
+function isComingBack({ containers, phase }: DeploymentStatus): boolean {
+  return phase === "ready" && containers.some(({ state }) => state !== "running" && state !== "completed");
 }
 
 function isStarting({ containers, missed, phase }: DeploymentStatus): boolean {

@@ -88,13 +88,25 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   }
   if (!target.isOnline) return { result: "paused", soak: stored && pauseSoak(stored, heartbeatAtMs ?? facts.nowMs) };
   if (soak === undefined) return { result: "underWay", soak: stored };
+  if (facts.soakMs === 0) return { result: "passed", soak };
   // To pass, the device must send a heartbeat after its soak ends. Elapsed time alone does not show that it is
   // still alive.
-  const hasPassed = facts.soakMs === 0 || (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
-  if (hasPassed) return { result: "passed", soak };
+  const hasLasted = (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
+  if (hasLasted) return finishSoak(soak, process?.isComingBack ?? false);
   // Tolerate one reboot, because a power cut or a system upgrade can reboot any device. A change that crashes the
   // machine will cause a second one.
   return { result: (soak.reboots ?? 0) > 1 ? "rebooted" : "underWay", soak };
+}
+
+/**
+ * Ends a soak whose time is up, unless a container is still starting again after a routine exit.
+ *
+ * A soak waits only once. All canaries must have passed at the same moment, which might never come if each later exit
+ * of a worker took the result back.
+ */
+function finishSoak(soak: Soak, isComingBack: boolean): Attempt {
+  if (isComingBack && soak.comeback !== "seen") return { result: "underWay", soak: { ...soak, comeback: "awaited" } };
+  return { result: "passed", soak: soak.comeback === undefined ? soak : { ...soak, comeback: "seen" } };
 }
 
 /**
@@ -133,7 +145,8 @@ function continueSoak(soak: Soak | undefined, process: Process, nowMs: number): 
   if (id !== soak.process) return reboots > 0 ? { ...fresh, reboots } : undefined;
   // A new agent process reports no excused exit until it has seen one.
   const hasExited = excusedExit !== undefined && excusedExit !== soak.excusedExit;
-  return resumeSoak(hasExited ? { ...soak, since: fresh.since, excusedExit } : soak, nowMs);
+  if (!hasExited) return resumeSoak(soak, nowMs);
+  return resumeSoak(defined({ ...soak, since: fresh.since, excusedExit, comeback: undefined }), nowMs);
 }
 
 /** Lets a soak go on, without counting the time for which it was paused. */

@@ -162,3 +162,12 @@ Deno.test("a soak that an excused exit starts over counts no time offline", () =
     ["underWay", "paused", "underWay", "passed"],
   );
 });
+
+Deno.test("a soak goes on while a worker starts again, but ends only once the worker is up", () => {
+  const starting = (afterMs: number) => heard(afterMs, { isComingBack: true, sinceMs: START_MS + afterMs });
+  assertEquals(resultsOf(heard(0), starting(SOAK_MS - 1), heard(SOAK_MS)), ["underWay", "underWay", "passed"]);
+  assertEquals(
+    resultsOf(heard(0), starting(SOAK_MS), starting(SOAK_MS + 1), heard(SOAK_MS + 2), starting(SOAK_MS + 3)),
+    ["underWay", "underWay", "underWay", "passed", "passed"],
+  );
+});

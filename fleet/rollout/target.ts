@@ -127,6 +127,11 @@ export interface Process {
    * starts over, because the container might also exit with a server that serves.
    */
   readonly excusedExit?: number | undefined;
+  /**
+   * Whether a container has yet to start or to pass its health check after a restart that was no crash. The soak goes
+   * on meanwhile, but cannot end.
+   */
+  readonly isComingBack?: boolean | undefined;
 }
 
 /**

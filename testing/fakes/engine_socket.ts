@@ -136,6 +136,14 @@ async function inspect(engine: FakeEngine, nameOrId: string, logFileOf: LogFileO
   });
 }
 
+/** Answers with the event of the exit before a container's restart, if there is one. */
+function lastExitEvent(engine: FakeEngine, filters: string | null): Response {
+  const { container = [] } = JSON.parse(filters ?? "{}") as { container?: string[] };
+  const code = engine.all.find(({ id }) => container.includes(id))?.previousExitCode;
+  if (code === undefined) return new Response("");
+  return Response.json({ Action: "died", Actor: { Attributes: { containerExitCode: `${code}` } } });
+}
+
 /** Answers `json`, `create`, or removes the secret of that name. */
 async function secret({ secretStore }: FakeEngine, name: string, request: Request): Promise<Response> {
   if (name === "json") return Response.json((await secretStore.names()).map((Name) => ({ Spec: { Name } })));
@@ -179,6 +187,7 @@ async function answer(
   if (kind === "version") return Response.json({ Version: await engine.version() });
   // A file system in memory takes no time to sync.
   if (kind === "info") return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "overlay" } });
+  if (kind === "events") return lastExitEvent(engine, searchParams.get("filters"));
   if (kind === "secrets") return await secret(engine, name, request);
   if (kind === "networks") return await network(engine, name, action, request);
   if (kind === "volumes" && request.method === "DELETE") {

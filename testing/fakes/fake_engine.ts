@@ -98,6 +98,8 @@ export class FakeEngine implements ContainerEngine {
   isReady: (id: string) => boolean = () => false;
   /** A new value stands for an upgrade of Podman. */
   installedVersion = "4.3.1";
+  /** Whether the agent can read Podman's events, which alone keep an exit code across a restart. */
+  hasEvents = true;
   away = false;
   /** The space left for images and containers, in bytes. */
   free = 1e9;
@@ -427,10 +429,14 @@ export class FakeEngine implements ContainerEngine {
   }
 
   /** What Podman does by a restart policy: the container ends and is started again at once, however often. */
-  restart(id: string, times = 1): void {
+  restart(id: string, times = 1, exitCode = 1): void {
     const restarts = (this.#containers.get(id)?.container.restarts ?? 0) + times;
-    this.exit(id, 1);
-    this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), exitCode: 0, restarts });
+    this.exit(id, exitCode);
+    const ended = this.#containers.get(id)?.container;
+    if (ended === undefined) return;
+    const health = ended.health === null ? null : "starting";
+    this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), exitCode: 0, health, restarts });
+    if (this.hasEvents) this.#put(id, { previousExitCode: ended.exitCode });
   }
 
   /** What a power cut leaves: nothing runs, no end was written down, and the restart counts are gone. */
@@ -515,6 +521,11 @@ export class FakeEngine implements ContainerEngine {
     return this.layers.get(image) ?? image;
   }
 
+  /** Moves the engine's own clock, so that the present runs last that much longer. */
+  passTime(seconds: number): void {
+    this.#nowS += seconds;
+  }
+
   /** The earliest time of the next start or exit, in s since the epoch. */
   protected clockS(): number {
     return 0;
@@ -533,6 +544,7 @@ export class FakeEngine implements ContainerEngine {
       made.lostPaths = [];
     }
     const { restarts, ...container } = { ...made.container, ...change };
+    if (container.phase !== "running") delete container.previousExitCode;
     made.container = restarts ? { ...container, restarts } : container;
   }
 

@@ -29,6 +29,8 @@ export interface EngineWorld {
   readonly exit: (container: EngineContainer, code: number) => Promise<void>;
   /** Lets the fake do what a real container does whose command fails at once. */
   readonly crash?: (id: string, times: number) => void;
+  /** Lets the fake do what the restart policy does after an exit with that code. */
+  readonly restartAfter?: (id: string, code: number) => void;
   /** Lets the fake do what a real container does whose command writes a file. */
   readonly write?: (id: string, sizeBytes: number) => void;
   /** Lets the fake do what a real container does whose program has finished starting. */
@@ -359,6 +361,35 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       });
       await engine.stop(id);
       await engine.remove(id);
+    },
+  },
+  {
+    name: "a restart by the policy keeps the previous exit code and resets the health, and a start forgets the code",
+    async run(world) {
+      const { engine } = world;
+      const script = "until [ -s /exit ]; do sleep 0.1; done; sleep 0.5; code=$(cat /exit); : >/exit; exit $code";
+      // Only the first run passes the check.
+      const command = ["/bin/sh", "-c", "[ ! -e /exit ]"];
+      const healthCheck = { command, intervalS: 600, timeoutS: 30, retries: 3, startPeriodS: 0 };
+      const worker = { command: ["/bin/sh", "-c", script], restartPolicy: "always", healthCheck } as const;
+      const id = await engine.create(spec(world, "worker", worker));
+      await engine.start(id);
+      await world.check(await only(world, "worker"));
+      assertEquals((await only(world, "worker")).health, "healthy");
+      for (const [index, code] of [0, 3].entries()) {
+        await world.exit(await only(world, "worker"), code);
+        world.restartAfter?.(id, code);
+        await waitUntil("the restart", async () => {
+          const { phase, restarts } = await only(world, "worker");
+          return phase === "running" && restarts === index + 1;
+        }, 30_000);
+        const { health, previousExitCode } = await only(world, "worker");
+        assertEquals([previousExitCode, health], [code, "starting"]);
+      }
+      await engine.stop(id, true);
+      await engine.start(id);
+      assertEquals((await only(world, "worker")).previousExitCode, undefined);
+      await engine.stop(id, true);
     },
   },
   {

@@ -22,6 +22,7 @@ function fakeWorld(engine = new FakeEngine()): EngineWorld {
     exit: ({ id }, code) => Promise.resolve(engine.exit(id, code)),
     becomeReady: () => engine.isReady = () => true,
     crash: (id, times) => engine.restart(id, times),
+    restartAfter: (id, code) => engine.restart(id, 1, code),
     write: (id, sizeBytes) => void engine.written.set(id, sizeBytes),
     check: ({ id }) => Promise.resolve(engine.check(id)),
     secret: (name) => Promise.resolve(void engine.secrets.add(name)),

@@ -1,5 +1,5 @@
 /**
- * Finds out how often a container was restarted, how it last failed, and whether it ran out of memory. Podman's
+ * Finds out how often a container was restarted, how it last exited, and whether it ran out of memory. Podman's
  * container list omits these facts, at least in some Podman versions. So the agent inspects the container, and caches
  * the result until the container starts or exits again.
  *
@@ -7,15 +7,20 @@
  */
 import type { Decoded } from "../../../contracts/core/codec.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
-import { exitCodeBeforeRestart, memoryVerdict } from "./memory_kills.ts";
+import { type MemoryFacts, memoryVerdict } from "./memory_kills.ts";
 import { inspectedRuns, type listed } from "../api/podman_answers.ts";
 import { inspectContainer, type PodmanApi } from "../api/podman_api.ts";
 import type { EngineContainer } from "../port.ts";
+
+/** How far before a restart Podman's events are searched for the previous run's exit, in s. */
+const EVENTS_BEFORE_S = 60;
+const EVENTS_TIMEOUT_MS = 5_000;
 
 type Listed = Decoded<typeof listed>;
 
 interface Runs {
   readonly restarts: number;
+  readonly previousExitCode?: number | undefined;
   readonly outOfMemory: EngineContainer["outOfMemory"];
 }
 
@@ -43,7 +48,7 @@ export class PastRuns {
   }
 
   /**
-   * Returns a container's restart count, and whether the container ran out of memory.
+   * Returns a container's restart count and previous exit code, and whether the container ran out of memory.
    *
    * @param found The container as Podman has listed it
    */
@@ -60,37 +65,17 @@ export class PastRuns {
 
     const inspected = await inspectContainer(this.#api, id, inspectedRuns, signal);
     const restarts = found.Restarts ?? inspected?.RestartCount ?? 0;
+    const needsEvents = restarts > 0 && found.ExitCode <= 0;
+    const exitCode = needsEvents ? await exitCodeBeforeRestart(this.#api, container, signal) : found.ExitCode;
     // Check for an out-of-memory (OOM) kill only if the container has exited with an error or was restarted. Skip the
     // check if the agent stopped it, because the exit code then comes from that stop. Without a check, keep the cached
     // result.
     const hasFailed = !this.#stopped.has(id) && (found.ExitCode > 0 || restarts > 0);
-    const outOfMemory = hasFailed
-      ? await this.#judgeFailure(container, found, inspected, signal)
-      : known?.runs.outOfMemory;
-    const runs = { restarts, outOfMemory };
+    const outOfMemory = hasFailed ? memoryVerdict(memoryFactsOf(found, inspected), exitCode) : known?.runs.outOfMemory;
+    const previousExitCode = restarts > 0 && phase === "running" ? exitCode : undefined;
+    const runs = { restarts, previousExitCode, outOfMemory };
     this.#known.set(id, { state, runs });
     return runs;
-  }
-
-  /** Whether the last failed run ended in an out-of-memory (OOM) kill. */
-  async #judgeFailure(
-    container: EngineContainer,
-    found: Listed,
-    inspected: Decoded<typeof inspectedRuns> | null,
-    signal?: AbortSignal,
-  ): Promise<Runs["outOfMemory"]> {
-    const facts = {
-      isMarked: inspected?.State.OOMKilled ?? false,
-      hasLimit: Boolean(inspected?.HostConfig.Memory),
-      // Some Podman versions lose the `OOMKilled` flag. The same versions omit `Restarts`, so that field tells whether
-      // the flag is reliable.
-      canMark: found.Restarts !== undefined,
-    };
-    // A restart resets the exit code, but Podman's event log keeps the old code. Read that log only if the container
-    // might have run out of memory.
-    const needsEvents = found.ExitCode <= 0 && (facts.isMarked || facts.hasLimit);
-    const exitCode = needsEvents ? await exitCodeBeforeRestart(this.#api, container, signal) : found.ExitCode;
-    return memoryVerdict(facts, exitCode);
   }
 
   endingOf(id: string): Ending {
@@ -125,5 +110,37 @@ export class PastRuns {
     this.#known.delete(id);
     this.#failedWith.delete(id);
     this.#stopped.delete(id);
+  }
+}
+
+function memoryFactsOf(found: Listed, inspected: Decoded<typeof inspectedRuns> | null): MemoryFacts {
+  return {
+    isMarked: inspected?.State.OOMKilled ?? false,
+    hasLimit: Boolean(inspected?.HostConfig.Memory),
+    // Some Podman versions lose the `OOMKilled` flag. The same versions omit `Restarts`, so that field tells whether
+    // the flag is reliable.
+    canMark: found.Restarts !== undefined,
+  };
+}
+
+/**
+ * The code with which a container exited before its last restart. A restart resets the code, so only Podman's events
+ * keep it. Undefined if they do not tell: by default they go to the journal, which a system user cannot read.
+ */
+async function exitCodeBeforeRestart(
+  api: Pick<PodmanApi, "ask">,
+  { id, startedAtS }: EngineContainer,
+  signal?: AbortSignal,
+): Promise<number | undefined> {
+  const filters = JSON.stringify({ container: [id], event: ["died"] });
+  const query = { stream: "false", since: String(startedAtS - EVENTS_BEFORE_S), filters };
+  const request = { what: `read the events of ${id.slice(0, 12)}`, path: "/libpod/events", query };
+  try {
+    const { body } = await api.ask({ ...request, method: "GET", timeoutMs: EVENTS_TIMEOUT_MS, signal });
+    const code = [...body.matchAll(/"containerExitCode":"(\d+)"/g)].at(-1)?.[1];
+    return code === undefined ? undefined : Number(code);
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    return undefined;
   }
 }

@@ -270,8 +270,8 @@ export class PodmanEngine implements ContainerEngine {
     for (const found of await this.#dead.listAndRecordExits(listAll, signal)) {
       const asListed = found.death ? asKilled(containerOf(found), found.death) : containerOf(found);
       const one = { ...asListed, health: await this.#health.readHealth(asListed, signal) };
-      const { outOfMemory, restarts } = await this.#pastRuns.readRuns(one, found, signal);
-      containers.push({ ...one, ...restarts > 0 && { restarts }, ...outOfMemory && { outOfMemory } });
+      const { restarts, ...lastExit } = await this.#pastRuns.readRuns(one, found, signal);
+      containers.push({ ...one, ...restarts > 0 && { restarts }, ...defined(lastExit) });
     }
     return containers;
   }

@@ -16,6 +16,7 @@ import { withMemoryNote } from "../out_of_memory.ts";
 import { type ChangePlan, type Incoming, type Outgoing, pullKeyOf } from "../plan/plan_change.ts";
 import type { Problem } from "../plan/plan_containers.ts";
 import { hasEnded, onlyRemoves, type SlotPlan } from "../plan/plan_slots.ts";
+import { isRoutineExit } from "../plan/routine_exits.ts";
 import { awaitedBy, presentIn } from "../plan/start_order.ts";
 import {
   type Applied,
@@ -279,11 +280,13 @@ interface Run {
   readonly first: EngineContainer | undefined;
   /** How many excused exits have made its trial begin again since the agent started it. */
   readonly exits: number;
+  /** Whether a listing has found the container healthy in this run. */
+  readonly hasPassedCheck?: boolean;
 }
 
 /**
  * Starts the new containers in dependency order, and waits until all have proved to work. Each must run for `provenMs`
- * and pass any health check. A one-off job also passes by exiting with code 0. After an excused exit, a
+ * and pass any health check. A one-off job also passes by exiting with code 0. After an excused or routine exit, a
  * container's trial begins again.
  *
  * @returns false if an abort signal interrupted the work
@@ -335,14 +338,17 @@ async function areProven(
       runs.delete(slot);
       backoffEndsMs.set(slot, nowMs + BACKOFF_MIN_MS);
     }
+    for (const [slot, run] of runs) runs.set(slot, followRun(change, slot, run, findContainer(slot), nowMs));
     listedMs = nowMs;
     const migrating = [...runs].filter(([slot, run]) =>
       mayMigrate(change) && isStillStarting(slot, run, findContainer(slot), nowMs)
     )
       .map(([slot]) => slot);
-    const verdicts = [...runs].map(([slot, { first, sinceMs }]) => {
+    const verdicts = [...runs].map(([slot, run]) => {
       if (migrating.includes(slot) || excused.has(slot)) return false;
-      const verdict = verdictOn(slot, first, findContainer(slot), nowMs - sinceMs, provenMs);
+      // The listing has fallen between a worker's routine exit and its restart. That whole run proves the worker.
+      if (hasRoutineExit(change, slot, run, findContainer(slot))) return true;
+      const verdict = verdictOn(slot, run.first, findContainer(slot), nowMs - run.sinceMs, provenMs);
       if (typeof verdict === "boolean") return verdict;
       const error = withMemoryNote(verdict.error, findContainer(slot), slot.wanted);
       failure ??= new StepFailure({ ...verdict, error }, slot.key);
@@ -375,6 +381,24 @@ async function areProven(
     else if (signal.aborted) return false;
     else await pause(clock, isChecking || excused.size > 0 ? CONTAINER_LOOK_MS : WORKLOAD_SETTLE_MS, signal);
   }
+}
+
+/**
+ * Updates a container's run from a listing. A worker can reach its time limit while the trial still waits for another
+ * container, and then begins a new run.
+ */
+function followRun(change: ChangePlan, slot: Incoming, run: Run, now: EngineContainer | undefined, nowMs: number): Run {
+  if (now?.phase !== "running") return run;
+  const isHealthy = now.health === "healthy";
+  if (now.startedAtS === run.first?.startedAtS) return { ...run, hasPassedCheck: run.hasPassedCheck || isHealthy };
+  if (!hasRoutineExit(change, slot, run, now)) return run;
+  return { ...run, sinceMs: nowMs, first: now, hasPassedCheck: isHealthy };
+}
+
+function hasRoutineExit(change: ChangePlan, { wanted }: Incoming, run: Run, now: EngineContainer | undefined): boolean {
+  const { first, hasPassedCheck = false } = run;
+  if (first === undefined || now === undefined) return false;
+  return isRoutineExit({ container: first, hasPassedCheck }, now, wanted, change.workload.containers);
 }
 
 /** Whether a container has exited during its trial, and its restart policy brings it back. */

@@ -93,8 +93,8 @@ function remember(plan: PassPlan, parts: LoopParts): { mustReplan: boolean } {
   downtimes.follow(plan);
   // Count container restarts first, because `planRecords` uses the restart counts to judge whether a workload is
   // healthy.
-  restarts.observe(plan.upkeep, plan.containers);
-  for (const slot of plan.upkeep) if (restarts.isRecovering(slot)) comebacks.expect(slot.owner.deploymentId);
+  restarts.observe(plan);
+  for (const slot of plan.upkeep) if (restarts.isExpectedBack(slot)) comebacks.expect(slot.owner.deploymentId);
   const records = planRecords(plan, changes.records, {
     restarts,
     hasFailed: (change) => changes.hasFailed(change),

@@ -4,12 +4,15 @@
  *
  * @module
  */
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { instantAt } from "../../../contracts/core/formats.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import { type EngineContainer, STOPPED_EXIT_CODES } from "../../podman/port.ts";
 import type { KeptRestarts } from "../kept_workloads.ts";
+import type { PassPlan } from "../plan/plan_pass.ts";
 import { shouldStart, type SlotPlan } from "../plan/plan_slots.ts";
+import { isRoutineExit, ROUTINE_RUN_MIN_S, runLengthS } from "../plan/routine_exits.ts";
 import type { PlannedDowntimes } from "./planned_downtimes.ts";
 
 /** How long a container must run after an unexpected restart to count as healthy again, in ms. */
@@ -35,6 +38,11 @@ const BACKOFF_MAX_MS = 5 * 60_000;
 const EARLY_BACKOFF_MAX_MS = 60_000;
 /** How long a crash loop gets that shorter delay, in ms. Each cycle is reported, which a metered link cannot afford. */
 const EARLY_LOOP_MS = 60 * 60_000;
+/**
+ * A worker whose runs are shorter than this, in s, could exit twice between two regular polls. The agent could not
+ * judge the run that it has missed, so it polls twice in each run.
+ */
+const SHORT_RUN_S = 2 * ROUTINE_RUN_MIN_S;
 
 /** The pause that a crashing or unhealthy container gets before its next start or restart. */
 export interface ContainerBackoff {
@@ -51,6 +59,10 @@ interface Observation {
   readonly isDown: boolean;
   /** Whether its exits since the previous poll are no crashes, because its server was being replaced or started. */
   readonly isExcused: boolean;
+  /** Whether its only exit since the previous poll was routine. */
+  readonly isRoutine: boolean;
+  /** Whether any poll has found the container healthy in this run. */
+  readonly hasPassedCheck: boolean;
 }
 
 interface Watched {
@@ -66,8 +78,10 @@ interface Watched {
   isStopExcused?: boolean;
   /** Whether the container is down because of an excused exit or stop. */
   isDownExcused?: boolean;
+  /** The length of the last run that has ended, in s, if its exit was routine. */
+  routineLengthS?: number | undefined;
   total: number;
-  /** Restarts since the container was last stable, without the excused ones. */
+  /** Restarts since the container was last stable, without the excused and routine ones. */
   recent: number;
   /** The number of recent restarts that followed each other closely, as in a crash loop. */
   burst: number;
@@ -94,6 +108,23 @@ function startsBetween(
   if (is > was) return { all: is - was, byPodman: is - was };
   if (now.startedAtS === before.startedAtS) return { all: 0, byPodman: 0 };
   return is < was ? { all: is + 1, byPodman: is } : { all: 1, byPodman: 0 };
+}
+
+function hasPassedCheck(before: Observation | undefined, now: EngineContainer): boolean {
+  if (now.health === "healthy") return true;
+  return before?.container.startedAtS === now.startedAtS && before.hasPassedCheck;
+}
+
+/** @param containers All containers of the workload */
+function hasRoutineExit(
+  { failedRunS, observation: before }: Watched,
+  now: EngineContainer,
+  wanted: WorkloadContainer,
+  containers: readonly WorkloadContainer[],
+): boolean {
+  // A program that the agent stops for failed health checks may exit with 0 too.
+  const wasStoppedAsUnhealthy = failedRunS === before.container.startedAtS;
+  return !before.isDown && !wasStoppedAsUnhealthy && isRoutineExit(before, now, wanted, containers);
 }
 
 export class RestartCounts {
@@ -131,7 +162,7 @@ export class RestartCounts {
   }
 
   /** Updates the restart counts from Podman's latest container list. Forgets containers that are no longer wanted. */
-  observe(slots: readonly SlotPlan[], listed: readonly EngineContainer[]): void {
+  observe({ containers: listed, deployments, upkeep: slots }: PassPlan): void {
     const watched = new Map<string, Watched>();
     for (const { owner, state, wanted } of slots) {
       if (state.kind !== "present" || wanted === undefined) continue;
@@ -139,7 +170,14 @@ export class RestartCounts {
       const known = this.#watched.get(container.id);
       const wasStoppedByAgent = container.phase === "exited" && container.startedAtS === known?.stoppedRunS;
       const isExcused = known?.isStopExcused || this.#downtimes.excuses(owner, this.#observedMs);
-      const observation = { container, isExcused, isDown: wasStoppedByAgent || shouldStart(container, wanted) };
+      const containers = deployments.get(owner.deploymentId)?.record.current?.containers ?? [];
+      const observation = {
+        container,
+        isExcused,
+        isDown: wasStoppedByAgent || shouldStart(container, wanted),
+        isRoutine: !isExcused && known !== undefined && hasRoutineExit(known, container, wanted, containers),
+        hasPassedCheck: hasPassedCheck(known?.observation, container),
+      };
       const hasExcusedExit = known === undefined
         ? this.#hasUnseenExcusedExit(observation)
         : this.#count(known, observation);
@@ -187,7 +225,11 @@ export class RestartCounts {
     // new exits as new starts, with two corrections:
     // - If the container was down at the last poll, its first start follows no new exit. Subtract one.
     // - If it is down now, its last exit has no start yet. Add one.
-    const restarts = Math.max(0, starts.all - Number(watched.observation.isDown) + Number(observation.isDown));
+    const exits = Math.max(0, starts.all - Number(watched.observation.isDown) + Number(observation.isDown));
+    const restarts = observation.isRoutine ? 0 : exits;
+    if (observation.isRoutine) {
+      watched.routineLengthS = runLengthS(watched.observation.container, observation.container);
+    } else if (exits > 0) watched.routineLengthS = undefined;
     const crashes = observation.isExcused ? 0 : restarts;
     const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
     const { exitCode, startedAtS } = observation.container;
@@ -197,7 +239,7 @@ export class RestartCounts {
     const isBack = watched.isDownExcused === true && starts.all > 0;
     watched.isDownExcused = observation.isDown && (restarts > 0 ? hasExcusedExit : watched.isDownExcused === true);
     watched.observation = observation;
-    watched.total += restarts;
+    watched.total += exits;
     watched.recent += crashes;
     watched.isStopExcused = false;
     // `burst` counts rapid restarts. If the last known restart was long ago, the new ones could be far apart too. They
@@ -208,7 +250,9 @@ export class RestartCounts {
     watched.isLooping = isClose && starts.byPodman > 0 && watched.burst >= LOOP_RESTARTS_MIN;
     const hasBackedOff = watched.notBeforeMs > watched.restartedMs;
     const isUnstable = watched.recent > 0 || hasBackedOff;
-    if (restarts > 0 || isUnstable && starts.all > 0) watched.restartedMs = nowMs;
+    // A start after a routine exit is left out. Otherwise a worker with short runs would never recover from one crash.
+    const hasStarted = starts.all > 0 && watched.routineLengthS === undefined;
+    if (restarts > 0 || isUnstable && hasStarted) watched.restartedMs = nowMs;
     if (restarts > 0) watched.unstableSinceMs ??= nowMs;
     const isWell = !observation.isDown && observation.container.health !== "unhealthy";
     if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) {
@@ -293,7 +337,13 @@ export class RestartCounts {
 
   /** Whether the container's exits between the last two polls, if any, were no crashes. */
   isExcused(slot: SlotPlan): boolean {
-    return this.#watchedOf(slot)?.observation.isExcused ?? false;
+    const watched = this.#watchedOf(slot);
+    return watched !== undefined && (watched.observation.isExcused || watched.routineLengthS !== undefined);
+  }
+
+  /** Whether the container has just had an exit that was no crash, so that its deployment should stay `ready`. */
+  isExpectedBack(slot: SlotPlan): boolean {
+    return this.#watchedOf(slot)?.observation.isRoutine === true || this.isRecovering(slot);
   }
 
   /** When this process last saw an excused exit in a deployment, or the start that followed one. */
@@ -323,10 +373,11 @@ export class RestartCounts {
     return this.#watchedOf(slot)?.total ?? 0;
   }
 
-  /** When to poll Podman again, to catch a crash loop or to end a backoff. Infinity if there is no need. */
+  /** When to poll Podman again, to catch a crash loop or a short run, or to end a backoff. Infinity if there is no need. */
   nextDueMs(): number {
     const nowMs = this.#clock.monotonicMs();
-    const due = [...this.#watched.values()].flatMap(({ notBeforeMs, restartedMs }) => [
+    const due = [...this.#watched.values()].flatMap(({ notBeforeMs, restartedMs, routineLengthS = Infinity }) => [
+      routineLengthS < SHORT_RUN_S ? this.#observedMs + routineLengthS * 1_000 / 2 : Infinity,
       notBeforeMs,
       restartedMs + RECOVERY_MS / 2,
       restartedMs + RECOVERY_MS,

@@ -153,8 +153,7 @@ export class AgentLoop {
 
   /** Podman restarts a container that has crashed. */
   crash(kind: Deployment): void {
-    const container = this.#podman.running(kind);
-    if (container !== undefined) this.#podman.restart(container.id);
+    this.#podman.crash(kind);
   }
 
   /** The loop ends with the agent's process, wherever it is. */

@@ -55,6 +55,10 @@ export interface Flaw {
    * calls a container that has crashed ready again.
    */
   readonly afterS: number;
+  /** The part of a stack that exits with code 0 at each of those crashes. By default the client exits with 1. */
+  readonly exitsWithZero?: "db" | "app";
+  /** How long the client's health check has no result after such an exit. Default one tick */
+  readonly startsAgainInS?: number;
   /** The devices that it harms. Default all */
   readonly only?: Partial<Build> & Pick<Traits, "site" | "model">;
   /** Devices that it leaves alone all the same, such as canaries that are unlike the rest. */

@@ -96,6 +96,16 @@ export class Podman extends FakeEngine {
     return found && this.#withContent(found);
   }
 
+  /** Lets a container of a deployment exit as the flaw of its content says, and restarts it. */
+  crash(kind: Deployment): void {
+    const client = this.running(kind);
+    if (client === undefined) return;
+    const { exitsWithZero } = this.#hardware.flawOf(client.content) ?? {};
+    if (exitsWithZero === undefined) return this.restart(client.id);
+    const running = this.#described.filter((one) => one.kind === kind && one.phase === "running");
+    for (const { id, part } of running) if (part === exitsWithZero) this.restart(id, 1, 0);
+  }
+
   has(kind: Deployment): boolean {
     return this.#described.some((container) => container.kind === kind);
   }
@@ -130,7 +140,9 @@ export class Podman extends FakeEngine {
   }
 
   #checkHealth(): void {
-    for (const { health, id, kind, phase } of this.#described) {
+    for (const { health, id, kind, phase, previousExitCode, startedAtS, tag } of this.#described) {
+      const startS = previousExitCode === 0 ? this.#hardware.flawOf(tag)?.startsAgainInS : undefined;
+      if (startS !== undefined && this.clockS() < startedAtS + startS) continue;
       const isSick = this.#hardware.isUnhealthy && kind === "deployment";
       const result = isSick ? "unhealthy" : "healthy";
       if (phase === "running" && health !== null && health !== result) this.alter(id, { health: result });

@@ -102,3 +102,35 @@ for (const [traits, stack] of Object.entries(STACKS)) {
     });
   }
 }
+
+/** The client of this stack does not notice a restart of its server, so only the exit itself can stop a release. */
+const QUICK_STACK: Stack = { hasVolume: true, warmUpS: 0 };
+const EXITS_WITH_ZERO = {
+  "a server that exits with 0": { exitsWithZero: "db" },
+  "a worker that exits with 0 and never becomes healthy again": { exitsWithZero: "app", startsAgainInS: Infinity },
+} as const;
+
+for (const [what, exits] of Object.entries(EXITS_WITH_ZERO)) {
+  Deno.test(`a release of ${what} stops at its canary if a run lasts 5 to 80 s`, async () => {
+    await using shop = await new Shop(QUICK_STACK).open();
+    for (const afterS of PERIODS_S) {
+      const reached = await shop.release([exits.exitsWithZero], { symptom: "crashes", afterS, ...exits });
+      assertEquals([afterS, reached, await shop.hold()], [afterS, ["canary"], "CanaryFailed"]);
+      await shop.heal();
+    }
+  });
+}
+
+Deno.test("a release of a worker with routine exits finishes without help", async () => {
+  await using shop = await new Shop(QUICK_STACK).open();
+  for (const afterS of [65, 80]) {
+    const reached = await shop.release(["app"], {
+      symptom: "crashes",
+      afterS,
+      exitsWithZero: "app",
+      startsAgainInS: 50,
+    });
+    await shop.world.run(5 * afterS);
+    assertEquals([afterS, reached, await shop.hold()], [afterS, ["canary", "other"], undefined]);
+  }
+});
