@@ -4,7 +4,8 @@ import { statusOfRun } from "../../contracts/updater/ledger.ts";
 import { importFrom } from "../../testing/builds/earlier_release.ts";
 import { LEDGER_START_MS, NEXT_BOOT, SAMPLE_LEDGERS } from "../../testing/samples/ledger_samples.ts";
 import { FIRST_HEARTBEAT } from "../../testing/scripted/scripted_system.ts";
-import { judgeSettings, withSettingsResult } from "../../updater/system_upgrade/settings_result.ts";
+import { judgeSettings } from "../../updater/system_upgrade/settings_result.ts";
+import { withTrialResult } from "../../updater/system_upgrade/trial_result.ts";
 import { recoverRun } from "../../updater/system_upgrade/transitions.ts";
 import { EIGHTH_RELEASE, SEVENTH_RELEASE, testWithRelease } from "./kept_releases.ts";
 
@@ -20,7 +21,7 @@ testWithRelease("its updater opens the ledger, and its operator passes no canary
   const { systemUpgrade } = await importFrom(release, "fleet/tasks/system_upgrade.ts");
   const results = (["pending", "accepted"] as const).map((verdict) => {
     const result = judgeSettings(run, { verdict, version: "7", cause: "none" }, false);
-    const reported = { ...withSettingsResult(statusOfRun(run), result), firstHeartbeat: FIRST_HEARTBEAT };
+    const reported = { ...withTrialResult(statusOfRun(run), result), firstHeartbeat: FIRST_HEARTBEAT };
     const { kind, reason, isPartial } = systemUpgrade.judge(systemUpgrade.status(reported, ""), reported, false);
     return [kind, reason, isPartial];
   });

@@ -17,7 +17,7 @@ import { SYSTEM_UPGRADE_REASONS } from "../../contracts/updater/system_upgrade.t
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { CONDITION_REASONS } from "../../fleet/resources/conditions.ts";
 import { KEY_REFUSAL_REASONS, REFUSAL_REASONS } from "../../operator/callout/verify_token.ts";
-import { SETTINGS_FAILURES } from "../../updater/system_upgrade/settings_result.ts";
+import { TRIAL_FAILURES } from "../../updater/system_upgrade/trial_result.ts";
 
 const DOCS = new URL("../../docs/", import.meta.url);
 const REASONS_PAGE = "troubleshooting/reasons.md";
@@ -59,7 +59,7 @@ for (const [heading, reasons] of Object.entries(REASONS_BY_HEADING)) {
 
 Deno.test("each failure of a system upgrade is documented with the class that the updater gives it", () => {
   const rows = rowsOf(REASONS_PAGE, "System upgrades and reboots");
-  for (const [reason, failureClass] of Object.entries({ ...UPDATER_FAILURES, ...SETTINGS_FAILURES })) {
+  for (const [reason, failureClass] of Object.entries({ ...UPDATER_FAILURES, ...TRIAL_FAILURES })) {
     const row = rows.find(([reasons]) => namesIn(reasons).includes(reason));
     assertEquals(row?.[1], failureClass, reason);
   }

@@ -76,7 +76,7 @@ export class UpgradeService implements UpdaterHandlers {
     this.#linkLog.logSelection(selection, machine.record);
     const hold = await this.#options.readHold?.();
     const packageProblem = await this.#options.readPackageProblem?.();
-    const settings = await systemUpgrades.readSettings();
+    const verdicts = await systemUpgrades.readVerdicts();
     const { reboots } = this.#options;
     const capabilities = [...schemes, ...systemUpgrades.capabilities, ...reboots?.capabilities ?? []];
     const state = updaterStateOf(machine.record, { updaterVersion, capabilities, journalUnit });
@@ -89,7 +89,7 @@ export class UpgradeService implements UpdaterHandlers {
       linkProblem: selection.problem,
       journalProblem: journal.problem,
       packageProblem,
-      ...settings,
+      ...verdicts,
       hold,
       inventory: this.#options.readInventory?.(),
     });

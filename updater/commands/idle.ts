@@ -74,7 +74,7 @@ async function liveActivity(paths: ManagedPaths, signal: AbortSignal): Promise<A
     active: busy || (transaction !== null && !isTerminalPhase(transaction.status.phase)),
     quarantined,
     upgrade: transaction?.status,
-    // An upgrade that only waits for the trial of its settings leaves the updater idle.
+    // An upgrade that only waits for its trial leaves the updater idle.
     system: busy && systemUpgrade !== undefined && !isTerminalSystemPhase(systemUpgrade.phase),
     rebooting: reboot !== undefined && reboot.error === undefined,
   };

@@ -18,7 +18,7 @@ import { systemTool } from "../services/systemd/system_tool.ts";
 import { AptPackageManager } from "../system_upgrade/apt/apt_package_manager.ts";
 import { unitCommand } from "../system_upgrade/apt/unit_command.ts";
 import { LinuxHost } from "../system_upgrade/linux_host.ts";
-import type { StepContext } from "../system_upgrade/machine.ts";
+import type { StepContext } from "../system_upgrade/step_context.ts";
 import { packageGuard } from "../system_upgrade/package_guard.ts";
 import { PiBootFallback } from "../system_upgrade/raspberry_pi/boot_fallback.ts";
 import type { OperatingSystem } from "./serve.ts";

@@ -44,7 +44,7 @@ import { endTransientUnit, systemTool } from "../services/systemd/system_tool.ts
 import { systemdService } from "../services/systemd/systemd_service.ts";
 import { PROBE_UNIT, transientRunner } from "../services/systemd/transient_runner.ts";
 import { serveUpdaterSocket } from "../socket/server.ts";
-import type { StepContext } from "../system_upgrade/machine.ts";
+import type { StepContext } from "../system_upgrade/step_context.ts";
 import type { UpgradeHost } from "../system_upgrade/ports.ts";
 import { openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
 import type { BootFacts } from "../system_upgrade/transitions.ts";

@@ -10,12 +10,17 @@ import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import { ENVIRONMENT_STEPS, readinessStepOf } from "../../contracts/devices/readiness.ts";
 import type { SystemUpgradeStatus, SystemUpgradeSummary } from "../../contracts/updater/system_upgrade.ts";
 import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
+import { osFileSystem } from "../../lib/durable/os_file_system.ts";
+import { silentLogger } from "../../lib/log.ts";
 import { printable, printableJsonLine } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { readUpdaterStatus } from "../../lib/updater/status.ts";
 import type { OutputFormat } from "../command_line.ts";
 import type { RepairReport } from "../repair/repair_service.ts";
+import { HistoryStore } from "../system_upgrade/trial/history_store.ts";
+import { lackingVersions, type UndoneVersion } from "../system_upgrade/trial/undone_versions.ts";
+import { versionText } from "../system_upgrade/upgrade_plan.ts";
 import { askRepair } from "./socket_client.ts";
 
 /**
@@ -32,8 +37,15 @@ export async function statusCommand(
   signal: AbortSignal,
 ): Promise<number> {
   const state = await readUpdaterStatus(paths.updaterSocket, { signal });
-  print(output === "json" ? printableJsonLine(state) : renderState(state, await readAgentService(paths, signal)));
+  if (output === "json") print(printableJsonLine(state));
+  else print(renderState(state, await readAgentService(paths, signal), await readUndoneVersions(paths)));
   return needsRoot(state) ? EXIT_QUARANTINED : EXIT_CODES.ok;
+}
+
+/** Reads all undone versions, of which the updater's state names only the first few. Empty for anyone but root. */
+async function readUndoneVersions(paths: ManagedPaths): Promise<readonly UndoneVersion[]> {
+  const { history } = await HistoryStore.open({ fs: osFileSystem, paths, log: silentLogger });
+  return lackingVersions(history.versions);
 }
 
 type AgentService = RepairReport["service"];
@@ -59,8 +71,12 @@ export function needsRoot({ quarantined, ledgerProblem, linkProblem, journalProb
   return quarantined || [ledgerProblem, linkProblem, journalProblem].some((problem) => problem !== undefined);
 }
 
-export function renderState(state: UpdaterState, service?: AgentService): string {
-  return renderLines(stateLines(state, service));
+export function renderState(
+  state: UpdaterState,
+  service?: AgentService,
+  undone: readonly UndoneVersion[] = [],
+): string {
+  return renderLines([...stateLines(state, service), ...trialLines(state, undone)]);
 }
 
 /** Formats a repair report: the updater's state, plus what root needs to know to choose an agent binary. */
@@ -164,6 +180,21 @@ function systemUpgradeLines(status: SystemUpgradeStatus): string[] {
     ...field("boots", summary?.bootFallback ? "a copy of the earlier kernel, until an upgrade succeeds" : undefined),
     ...field("boot risk", summary?.bootRisk),
     ...field("log", journalUnit && shell`journalctl -u ${journalUnit}`),
+  ];
+}
+
+function trialLines({ upgradeTrial }: UpdaterState, versions: readonly UndoneVersion[]): string[] {
+  if (upgradeTrial === undefined) return [];
+  const { obstacle, undone } = upgradeTrial;
+  const trial = field("trial", obstacle ? `on, but not used (${obstacle.reason}): ${obstacle.detail}` : "on");
+  if (undone === undefined) return trial;
+  const named = versions.length > 0 ? versions.map((one) => `${versionText(one)} (${one.standing})`) : undone.packages;
+  const more = undone.count - named.length;
+  return [
+    ...trial,
+    `undone     ${undone.count} ${undone.verdict}, because ${undone.cause}`,
+    ...named.map((version) => `  ${version}`),
+    ...(more > 0 ? [`  and ${more} more, which only root can list`] : []),
   ];
 }
 

@@ -31,8 +31,8 @@ import {
 export interface UpgradeAdmissionFacts extends Omit<Availability, "systemUpgradeActive"> {
   readonly deviceId: string | undefined;
   readonly nowMs: number;
-  /** Whether the guard of the settings has yet to give its verdict. */
-  readonly settingsOnTrial?: boolean | undefined;
+  /** Whether the guard of the settings or of the packages has yet to give its verdict. */
+  readonly trialUnderWay?: boolean | undefined;
 }
 
 type Admission =
@@ -54,7 +54,7 @@ export function admitUpgrade(
   if (deviceId !== ownId) return wrongDevice(deviceId, ownId);
   return checkTimes(ledger, attempt, facts.nowMs) ??
     refuseIfUnavailable({ ...facts, systemUpgradeActive: isUpgrading(ledger) }, "ledger") ??
-    (facts.settingsOnTrial ? refuseForNow("E_BUSY", "new settings are on trial") : undefined) ??
+    (facts.trialUnderWay ? refuseForNow("E_BUSY", "new settings or packages are on trial") : undefined) ??
     checkCapacity(ledger, facts.nowMs) ??
     { kind: "admit" };
 }

@@ -70,7 +70,7 @@ export type SystemEvent =
     readonly failure: UpgradeFailure;
     readonly fallback?: FallbackState;
     readonly changed?: PackageCounts | undefined;
-    /** True if settings await their trial, and the device can safely reboot. */
+    /** True if settings or packages await their trial, and the device can safely reboot. */
     readonly startsTrial?: boolean | undefined;
   };
 
@@ -96,3 +96,5 @@ export type SystemEffect =
   | { readonly kind: "Reboot" }
   /** The new kernel has booted, so those that apt marks as unused can be removed. */
   | { readonly kind: "RemoveOldKernels"; readonly attemptId: string };
+
+export type SimulateEffect = Extract<SystemEffect, { kind: "SimulateUpgrade" }>;

@@ -35,14 +35,18 @@ export interface GuardRecord {
   readonly isHeld?: boolean;
 }
 
+/** Splits a guard's record, which has a line `NAME=VALUE` for each field. */
+export function recordFields(record: string): ReadonlyMap<string, string> {
+  return new Map(record.matchAll(/^(\w+)=(.*)$/gm).map(([, name = "", value = ""]) => [name, value]));
+}
+
 /**
- * Parses the guard's record, which has a line `NAME=VALUE` for each field. An unknown verdict counts as undecided, so
- * that it cannot pass a canary.
+ * Parses the guard's record. An unknown verdict counts as undecided, so that it cannot pass a canary.
  *
  * @param problem The content of the guard's file `problem`, if that exists
  */
 export function parseGuardRecord(record: string, problem = ""): GuardRecord {
-  const fields = new Map(record.matchAll(/^(\w+)=(.*)$/gm).map(([, name, value]) => [name, value]));
+  const fields = recordFields(record);
   const line = (value = "", maxChars = SETTINGS_TEXT_MAX_CHARS) => bounded(printable(value.trim()), maxChars);
   return defined({
     verdict: GUARD_VERDICTS.find((verdict) => verdict === fields.get("verdict")) ?? "undecided",

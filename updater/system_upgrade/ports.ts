@@ -6,7 +6,7 @@
 import type { UpgradeFailure } from "../../contracts/updater/ledger.ts";
 import type { GuardRecord } from "./guard_record.ts";
 import type { Space } from "./space_rule.ts";
-import type { UpgradePlan } from "./upgrade_plan.ts";
+import type { PackageVersion, UpgradePlan } from "./upgrade_plan.ts";
 
 /**
  * The result of one step of a system upgrade. The adapter that ran the step chooses the reason for a failure, because
@@ -92,6 +92,19 @@ export interface SettingsPackage {
   install(change: SettingsChange, signal: AbortSignal): Promise<StepResult<string | undefined>>;
 }
 
+/** The operations with which a task holds back the versions that the device has undone. */
+export interface PackageVersions {
+  /** The version of each package on the system, including unfinished packages. */
+  installed(signal: AbortSignal): Promise<StepResult<readonly PackageVersion[]>>;
+  /** Whether an interrupted upgrade has left a package without one of its dependencies. */
+  hasUnmetDependencies(signal: AbortSignal): Promise<boolean>;
+  /**
+   * Keeps exactly these versions out of the attempt's patches, until the next call or boot. While any version is held
+   * back, the patches remove no package. The settings' run is not affected.
+   */
+  holdBack(attemptId: string, versions: readonly PackageVersion[], signal: AbortSignal): Promise<StepResult>;
+}
+
 /**
  * The package operations of a system upgrade. Every step has its own timeout and runs outside the updater's unit, so
  * neither the updater's sandbox nor its exit affects the step.
@@ -103,6 +116,8 @@ export interface SettingsPackage {
 export interface PackageManager {
   /** Absent on a system that cannot have a settings package. */
   readonly settings?: SettingsPackage;
+  /** Absent on a system that cannot undo an upgrade. */
+  readonly versions?: PackageVersions;
   /**
    * Reads the package state and changes nothing. With `waits`, it polls while packages are unfinished, up to the lock
    * timeout, because another package manager might still be installing them.

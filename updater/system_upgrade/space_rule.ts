@@ -46,6 +46,11 @@ export interface UpgradeLoad {
   readonly kernels: number;
 }
 
+/** The load of an upgrade on trial. The files that it replaces stay on the disk, and are as large as the new ones. */
+export function withKeptFiles(load: UpgradeLoad): UpgradeLoad {
+  return { ...load, archiveBytes: 2 * load.archiveBytes };
+}
+
 /** The disk space that an upgrade must leave free on each file system. */
 interface SpaceReserves {
   readonly rootBytes: number;

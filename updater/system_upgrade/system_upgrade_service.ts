@@ -22,8 +22,9 @@ import type { Mutex } from "../../lib/mutex.ts";
 import { refuse } from "../machine/refusal.ts";
 import { admitUpgrade } from "./admission.ts";
 import { LedgerStore } from "./ledger_store.ts";
-import { type StepContext, type SystemMachineOptions, SystemUpgradeMachine } from "./machine.ts";
-import { type SettingsReport, SettingsVerdicts } from "./settings_verdicts.ts";
+import { type SystemMachineOptions, SystemUpgradeMachine } from "./machine.ts";
+import { GuardVerdicts, type VerdictReport } from "./guard_verdicts.ts";
+import type { StepContext } from "./step_context.ts";
 import type { BootFacts } from "./transitions.ts";
 
 export type SystemUpgradeAnswer =
@@ -37,8 +38,8 @@ export interface SystemUpgrades {
   readonly status?: SystemUpgradeStatus | undefined;
   /** Why system upgrades are disabled until root repairs the device. */
   readonly ledgerProblem?: string | undefined;
-  /** Reads what has become of the fleet's settings. Call it before reading {@link status}, which depends on that. */
-  readSettings(): Promise<SettingsReport>;
+  /** Reads what has become of settings and packages on trial. Call it before reading {@link status}. */
+  readVerdicts(): Promise<VerdictReport>;
   /**
    * Starts a system upgrade attempt at most once. `document` is `attempt` before decoding. The attempt's digest is
    * computed from `document`, and so also covers fields that this updater does not know.
@@ -64,8 +65,8 @@ interface ServiceOptions extends SystemMachineOptions {
   readonly agentSide: () => { readonly active: boolean; readonly quarantined: boolean };
   readonly isRebooting?: () => boolean;
   readonly readHold?: () => Promise<DeviceHold | undefined>;
-  /** Absent on a system that cannot have a settings package. */
-  readonly verdicts?: SettingsVerdicts | undefined;
+  /** Absent on a system that has no guard. */
+  readonly verdicts?: GuardVerdicts | undefined;
 }
 
 export class SystemUpgradeService implements SystemUpgrades {
@@ -92,7 +93,7 @@ export class SystemUpgradeService implements SystemUpgrades {
     return this.#options.verdicts?.correct(status, this.#machine.record) ?? status;
   }
 
-  async readSettings(): Promise<SettingsReport> {
+  async readVerdicts(): Promise<VerdictReport> {
     const { verdicts } = this.#options;
     await verdicts?.refresh(this.#machine.record);
     return verdicts?.report(this.#machine.record) ?? {};
@@ -110,7 +111,7 @@ export class SystemUpgradeService implements SystemUpgrades {
         nowMs: clock.nowMs(),
         agentUpgradeActive: active,
         rebootActive: this.#options.isRebooting?.(),
-        settingsOnTrial: verdicts?.isTrialUnderWay,
+        trialUnderWay: verdicts?.isTrialUnderWay,
         quarantined,
         reserveComplete: store.reserveComplete,
         stopping: this.#machine.stopping,
@@ -144,7 +145,7 @@ export class SystemUpgradeService implements SystemUpgrades {
   async recover(): Promise<void> {
     await this.refillReserve();
     this.#proceed = await this.#machine.recover();
-    await this.readSettings();
+    await this.readVerdicts();
   }
 
   proceed(): void {
@@ -171,7 +172,7 @@ function disabledSystemUpgrades(refusal: UpdaterRefusal, ledgerProblem?: string)
     capabilities: [],
     active: false,
     ledgerProblem,
-    readSettings: () => Promise.resolve({}),
+    readVerdicts: () => Promise.resolve({}),
     request: () => Promise.resolve({ ok: false, refusal }),
     proceed: () => {},
     refillReserve: doNothing,
@@ -203,7 +204,8 @@ export async function openSystemUpgrades(options: OpenOptions): Promise<SystemUp
   if (context === null || boot === null) return NO_SYSTEM_UPGRADES;
   try {
     const ledger = await LedgerStore.open(fs, paths);
-    const verdicts = context.settings && await SettingsVerdicts.open({ ...options, guard: context.settings });
+    const { settings, trial } = context;
+    const verdicts = (settings ?? trial) && await GuardVerdicts.open({ ...options, settings, trial });
     const service = new SystemUpgradeService({ ...options, ...ledger, context, boot, verdicts });
     await service.recover();
     return service;

@@ -241,8 +241,8 @@ function finish({ skippedSources }: LedgerRun, reason: SystemUpgradeReason): Run
 }
 
 /**
- * Ends a system upgrade after a failed step. Settings that await their trial get their reboot first: they may have
- * caused the failure, and only the trial can undo them.
+ * Ends a system upgrade after a failed step. Settings or packages that await their trial get their reboot first: they
+ * may have caused the failure, and only the trial can undo them.
  */
 function fail({ run }: LedgerWithRun, event: Extract<SystemEvent, { kind: "StepFailed" }>): RunMove {
   const { failure, fallback, changed, startsTrial } = event;

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { PACKAGES_NAMED_MAX } from "../../contracts/core/limits.ts";
 import { compareDebianVersions } from "../../lib/debian_version.ts";
 
 export interface PlannedPackage {
@@ -28,6 +29,49 @@ export interface UpgradePlan {
 /** Strips the architecture that dpkg appends to a foreign package, as in `libc6:armhf`. */
 export function packageName(written: string): string {
   return written.replace(/:[a-z0-9-]+$/, "");
+}
+
+/** Lists the first few packages, for a message. */
+export function shortList(names: readonly string[]): string {
+  const more = names.length - PACKAGES_NAMED_MAX;
+  return `${names.slice(0, PACKAGES_NAMED_MAX).join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+}
+
+export function changesNothing({ installed, removed, upgraded }: UpgradePlan): boolean {
+  return [upgraded, installed, removed].every(({ length }) => length === 0);
+}
+
+/** Describes the change of release in a plan, which shows in the major version of `base-files`. */
+export function releaseChange({ upgraded }: UpgradePlan): string | undefined {
+  const { from, to } = upgraded.find(({ name }) => name === "base-files") ?? {};
+  const major = (version = "") => /^(?:\d+:)?(\d+)/.exec(version)?.[1];
+  return major(from) === major(to) ? undefined : `the upgrade takes base-files from ${from} to ${to}`;
+}
+
+/** One version of a package, for any architecture. */
+export interface PackageVersion {
+  readonly name: string;
+  readonly version: string;
+}
+
+export function versionText({ name, version }: PackageVersion): string {
+  return `${name}=${version}`;
+}
+
+/** Returns a function that says whether a version is one of these. */
+export function isAmong(versions: readonly PackageVersion[]): (version: PackageVersion) => boolean {
+  const texts = new Set(versions.map(versionText));
+  return (version) => texts.has(versionText(version));
+}
+
+export function without(versions: readonly PackageVersion[], excluded: readonly PackageVersion[]): PackageVersion[] {
+  const isExcluded = isAmong(excluded);
+  return versions.filter((version) => !isExcluded(version));
+}
+
+/** The versions that a plan installs. */
+export function versionsIn({ installed, upgraded }: UpgradePlan): PackageVersion[] {
+  return [...upgraded, ...installed].flatMap(({ name, to }) => to === undefined ? [] : { name, version: to });
 }
 
 // Packages without which a device cannot boot, be reached or be repaired. A full upgrade can remove even udev or the

@@ -20,7 +20,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import type { SystemTool } from "../../../updater/services/systemd/system_tool.ts";
 import { commandName } from "../../../updater/system_upgrade/apt/apt_commands.ts";
 import { AptPackageManager } from "../../../updater/system_upgrade/apt/apt_package_manager.ts";
-import type { StepContext } from "../../../updater/system_upgrade/machine.ts";
+import type { StepContext } from "../../../updater/system_upgrade/step_context.ts";
 import { packageGuard } from "../../../updater/system_upgrade/package_guard.ts";
 import type { CommandWords, UnitCommandRun } from "../../../updater/system_upgrade/ports.ts";
 import { openSystemUpgrades, type SystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
@@ -161,7 +161,7 @@ export class AptDevice implements AsyncDisposable {
     assert((await this.updater.request(attempt, attempt)).ok);
     await waitUntil("the task to end or reboot", () => this.#isRebooting || !this.updater.active, TASK_TIMEOUT_MS);
     if (this.#isRebooting) await this.#reboot();
-    await this.updater.readSettings();
+    await this.updater.readVerdicts();
     assert(this.updater.status !== undefined);
     return this.updater.status;
   }

@@ -148,7 +148,7 @@ testWithApt("undecided settings return before the patches are planned, unless ro
   device.trialVerdict = "undecided";
   assertMatch(resultOf(await device.task()), /^failed SettingsUndecided: /);
   await Deno.rename(`${root}/${PIN_PATH}`, `${root}/guard/pin`);
-  const undone = async () => (await device.updater.readSettings()).undoneSettings;
+  const undone = async () => (await device.updater.readVerdicts()).undoneSettings;
 
   await device.run("apt-mark", "hold", SETTINGS);
   assertEquals([(await undone())?.held, device.updater.status?.reason], [true, "SettingsUndecided"]);
@@ -184,7 +184,7 @@ testWithApt(
       offered: false,
     }]);
     assertEquals([await device.installed(), status.summary?.kept?.count], ["settings=7 tool=2", 0]);
-    assertEquals((await device.updater.readSettings()).undoneSettings?.superseded, true);
+    assertEquals((await device.updater.readVerdicts()).undoneSettings?.superseded, true);
   },
 );
 

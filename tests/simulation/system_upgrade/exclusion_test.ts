@@ -8,7 +8,7 @@ import type { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine
 import { admit, UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { Mutex } from "../../../lib/mutex.ts";
 import { RebootService } from "../../../updater/reboot/reboot_service.ts";
-import type { StepContext } from "../../../updater/system_upgrade/machine.ts";
+import type { StepContext } from "../../../updater/system_upgrade/step_context.ts";
 import { SystemUpgradeService } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 import {
   FIRST_BOOT,

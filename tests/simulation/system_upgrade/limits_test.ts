@@ -37,7 +37,7 @@ import {
   SIMULATED,
 } from "../../../testing/samples/ledger_samples.ts";
 import { LEDGER_RESERVE_SLOTS } from "../../../updater/system_upgrade/ledger_store.ts";
-import { executeStep } from "../../../updater/system_upgrade/machine.ts";
+import { executeStep } from "../../../updater/system_upgrade/steps.ts";
 import { upgradeTransition } from "../../../updater/system_upgrade/transitions.ts";
 
 const AT = new Date(LEDGER_START_MS).toISOString();

@@ -13,7 +13,7 @@ import { aborted } from "../../../lib/async.ts";
 import { type GuardRecord, parseGuardRecord } from "../../../updater/system_upgrade/guard_record.ts";
 import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
 import type { SourceProblems } from "../../../updater/system_upgrade/ports.ts";
-import { VERDICT_WAIT_MS } from "../../../updater/system_upgrade/settings_verdicts.ts";
+import { VERDICT_WAIT_MS } from "../../../updater/system_upgrade/guard_verdicts.ts";
 import { openSystemUpgrades, type SystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 
 const PATHS = managedPaths("");
@@ -113,7 +113,7 @@ class Device {
 
   /** The phase and reason that the updater reports. */
   async result(): Promise<string> {
-    await this.updater.readSettings();
+    await this.updater.readVerdicts();
     const { phase, reason, transitions } = systemUpgradeStatus(this.updater.status, "");
     assertEquals([transitions.at(-1)?.phase, transitions.at(-1)?.code], [phase, reason]);
     return `${phase} ${reason}`;
@@ -132,7 +132,7 @@ Deno.test("only the task's result waits for the trial, and the next task waits w
     "E_BUSY",
   ]);
   device.verdict = "accepted";
-  assertEquals([await device.result(), await device.updater.readSettings()], ["succeeded Upgraded", {}]);
+  assertEquals([await device.result(), await device.updater.readVerdicts()], ["succeeded Upgraded", {}]);
 });
 
 Deno.test("a rejection fails its task and each later one, which still patches, until a new version passes", async () => {
@@ -141,7 +141,7 @@ Deno.test("a rejection fails its task and each later one, which still patches, u
   await device.boot("rejected");
   assertEquals(await device.result(), "failed SettingsRejected");
   assertEquals(device.updater.status?.error, "settings 7 were undone, because the agent was not ready");
-  assertEquals((await device.updater.readSettings()).undoneSettings?.verdict, "rejected");
+  assertEquals((await device.updater.readVerdicts()).undoneSettings?.verdict, "rejected");
   assertEquals((await LedgerStore.read(device.disk, PATHS)).run?.phase, "succeeded");
 
   await device.run(2);

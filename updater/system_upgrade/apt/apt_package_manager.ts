@@ -31,6 +31,7 @@ import type {
   PackageChange,
   PackageManager,
   PackageState,
+  PackageVersions,
   SettingsChange,
   SettingsPackage,
   SimulatedUpgrade,
@@ -87,7 +88,15 @@ import {
   type PlannedArchive,
   wholeOutput,
 } from "./parse_output.ts";
-import { changesCommand, parseChanges, snapshotCommand, SNAPSHOTS } from "./snapshot.ts";
+import { pinsPath, writePinsCommand } from "./pins.ts";
+import {
+  changesCommand,
+  installedCommand,
+  parseChanges,
+  parseInstalled,
+  snapshotCommand,
+  SNAPSHOTS,
+} from "./snapshot.ts";
 import { hiddenFetchErrors, sourcesToSkip, unusableSources } from "./unusable_sources.ts";
 
 /** Timeout for removing old kernels, in ms: each one regenerates the boot menu, possibly on an SD card. */
@@ -132,9 +141,18 @@ export class AptPackageManager implements PackageManager {
   readonly settings: SettingsPackage = {
     wantedVersion: (signal, scope) => this.#fleet.wantedSettings(signal, scope),
     mayOffer: (version, signal, scope) => this.#fleet.mayOfferSettings(version, signal, scope),
-    takeSnapshot: (attemptId, signal) => this.#takeSnapshot(attemptId, signal),
+    takeSnapshot: (attemptId, signal) => this.#runBriefly(snapshotCommand(this.#snapshots, attemptId), signal),
     changes: (attemptId, signal) => this.#changes(attemptId, signal),
     install: (change, signal) => this.#installSettings(change, signal),
+  };
+  readonly versions: PackageVersions = {
+    installed: async (signal) => {
+      const list = await this.#runBriefly(installedCommand(), signal);
+      return list.ok ? done(parseInstalled(list.value)) : list;
+    },
+    hasUnmetDependencies: (signal) => this.#fleet.hasUnmetDependencies(signal),
+    holdBack: (attemptId, versions, signal) =>
+      this.#runBriefly(writePinsCommand(pinsPath(this.#snapshots, attemptId), versions), signal),
   };
 
   constructor(options: AptPackageManagerOptions) {
@@ -207,9 +225,10 @@ export class AptPackageManager implements PackageManager {
     return this.#fleet.missingSettings(signal, scope);
   }
 
-  async #takeSnapshot(attemptId: string, signal: AbortSignal): Promise<StepResult> {
-    const run = await this.#options.command(snapshotCommand(this.#snapshots, attemptId), APT_LOOK_TIMEOUT_MS, signal);
-    return run.succeeded ? done(undefined) : this.#failStep("begin", run, signal);
+  /** Runs a short command that changes no package, and returns its output. */
+  async #runBriefly(words: CommandWords, signal: AbortSignal): Promise<StepResult<string>> {
+    const run = await this.#options.command(words, APT_LOOK_TIMEOUT_MS, signal);
+    return run.succeeded ? done(run.stdout) : this.#failStep("begin", run, signal);
   }
 
   async #changes(attemptId: string, signal: AbortSignal): Promise<ChangedPackages | undefined> {

@@ -33,6 +33,7 @@ import {
   parseUnmet,
   wholeOutput,
 } from "./parse_output.ts";
+import { pinOptions, pinsPath } from "./pins.ts";
 import { releaseOptions, sourceOptions } from "./snapshot.ts";
 
 /** The Deno runtime, on a device whose programs are script builds rather than compiled. */
@@ -78,8 +79,17 @@ export class FleetPackages {
 
   /** Selects the packages of one run of apt: either the settings, or everything else. */
   async select(signal: AbortSignal, scope: UpgradeScope = {}): Promise<PackageSelection> {
-    const { isPartial = false, settingsVersion } = scope;
+    const { attemptId, isPartial = false, settingsVersion } = scope;
     if (settingsVersion !== undefined) return await this.#selectSettings(settingsVersion, isPartial, signal);
+    const patches = await this.#selectPatches(signal, scope);
+    const pins = attemptId && pinsPath(this.#options.snapshots, attemptId);
+    if (!pins || !await this.#exists(pins)) return patches;
+    // A full upgrade could remove a package that is held back, to make way for one that breaks its old version.
+    return { ...patches, isPartial: true, options: [...patches.options ?? [], ...pinOptions(pins)] };
+  }
+
+  async #selectPatches(signal: AbortSignal, scope: UpgradeScope): Promise<PackageSelection> {
+    const { isPartial = false } = scope;
     const { all, isSubscribed, usesSettings } = await this.#sources(signal, scope);
     if (!usesSettings) return { isPartial, additions: [], options: all };
     // The installer cannot run apt in a disk image, so it leaves the fleet's programs to the first system upgrade.
@@ -99,9 +109,14 @@ export class FleetPackages {
    * come with the upgrade that repairs the system.
    */
   async #selectSettings(version: string, isPartial: boolean, signal: AbortSignal): Promise<PackageSelection> {
-    const check = await this.#options.command(dependencyCheckCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
-    const onlyAdditions = parseUnmet(check.stdout).length === 0;
+    const onlyAdditions = !await this.hasUnmetDependencies(signal);
     return { isPartial, additions: [`${SETTINGS_PACKAGE}=${version}`], onlyAdditions };
+  }
+
+  /** See `PackageVersions.hasUnmetDependencies`. */
+  async hasUnmetDependencies(signal: AbortSignal): Promise<boolean> {
+    const check = await this.#options.command(dependencyCheckCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
+    return parseUnmet(check.stdout).length > 0;
   }
 
   /** See `SettingsPackage.wantedVersion`. */

@@ -7,7 +7,7 @@
  * @module
  */
 import type { ChangedPackages, CommandWords } from "../ports.ts";
-import { packageName } from "../upgrade_plan.ts";
+import { packageName, type PackageVersion } from "../upgrade_plan.ts";
 
 /** The folder that has the latest snapshot, in a subfolder named after its upgrade attempt. */
 export const SNAPSHOTS = "/run/harmony-fleet-upgrade";
@@ -73,6 +73,15 @@ export function parseChanges(output: string): ChangedPackages {
     installed: names.filter((name) => !before.has(name)).map(packageName),
     removed: [...before.keys()].filter((name) => !after.has(name)).map(packageName),
   };
+}
+
+/** Prints the packages of the system, for {@link parseInstalled}. */
+export function installedCommand(): CommandWords {
+  return ["sh", "-c", `${LIST_PACKAGES}\nlist_packages`, "dpkg-query --show"];
+}
+
+export function parseInstalled(output: string): PackageVersion[] {
+  return Array.from(parseVersions(output), ([name, version]) => ({ name: packageName(name), version }));
 }
 
 function parseVersions(list: string): Map<string, string> {

@@ -1,7 +1,7 @@
 /**
- * Follows the guard of the settings, and stores its verdict on each system upgrade beside the ledger.
+ * Follows the guards of the settings and the packages, and stores their verdict on each system upgrade beside the ledger.
  *
- * The guard knows only the latest version, but the agent asks again for the result of an earlier upgrade after NATS has
+ * A guard knows only its latest trial, but the agent asks again for the result of an earlier upgrade after NATS has
  * lost it. A failure must then stay a failure.
  *
  * @module
@@ -12,7 +12,7 @@ import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { detail, uuid } from "../../contracts/core/formats.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
-import { type Ledger, LEDGER_ENTRIES_MAX } from "../../contracts/updater/ledger.ts";
+import { isUpgrading, type Ledger, LEDGER_ENTRIES_MAX, type LedgerRun } from "../../contracts/updater/ledger.ts";
 import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
@@ -22,7 +22,16 @@ import type { Logger } from "../../lib/log.ts";
 import { Mutex } from "../../lib/mutex.ts";
 import { type GuardRecord, undoneSettingsOf } from "./guard_record.ts";
 import type { SettingsGuard } from "./ports.ts";
-import { judgeSettings, type SettingsFailure, type SettingsResult, withSettingsResult } from "./settings_result.ts";
+import { judgeSettings } from "./settings_result.ts";
+import type { TrialVerdicts } from "./trial_port.ts";
+import {
+  combineResults,
+  dependsOnTrial,
+  TRIAL_FAILURES,
+  type TrialFailure,
+  type TrialResult,
+  withTrialResult,
+} from "./trial_result.ts";
 
 /**
  * How long the updater waits for the guard's verdict in one boot, in ms. The guard needs ten minutes, and then waits for
@@ -37,59 +46,65 @@ const storedFailures = object({
   failures: list(
     object({
       attemptId: uuid,
-      reason: oneOfOr(["SettingsNotInstalled", "SettingsRejected", "SettingsUndecided"], "SettingsUndecided"),
+      reason: oneOfOr(Object.keys(TRIAL_FAILURES) as TrialFailure["reason"][], "SettingsUndecided"),
       error: detail,
     }),
     LEDGER_ENTRIES_MAX,
   ),
 });
 
-/** The part of the updater's state that describes the settings. */
-export type SettingsReport = Pick<UpdaterState, "undoneSettings" | "settingsProblem">;
+/** The part of the updater's state that describes the trials. */
+export type VerdictReport = Pick<UpdaterState, "undoneSettings" | "settingsProblem" | "upgradeTrial">;
 
-interface SettingsVerdictsOptions {
-  readonly guard: Pick<SettingsGuard, "read">;
+interface GuardVerdictsOptions {
+  readonly settings?: Pick<SettingsGuard, "read"> | undefined;
+  readonly trial?: TrialVerdicts | undefined;
   readonly fs: FileSystem;
   readonly paths: Pick<ManagedPaths, "stateDirectory">;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly log: Logger;
 }
 
-export class SettingsVerdicts {
-  readonly #options: SettingsVerdictsOptions;
+export class GuardVerdicts {
+  readonly #options: GuardVerdictsOptions;
   readonly #path: string;
   readonly #refreshes = new Mutex();
-  /** The upgrades that have failed because of the settings, by attempt id. */
-  readonly #failures = new Map<string, SettingsFailure>();
+  /** The upgrades that have failed because of a verdict, by attempt id. */
+  readonly #failures = new Map<string, TrialFailure>();
+  /** The record of the settings' guard. */
   #record: GuardRecord | null = null;
-  /** Since when the guard has owed a verdict, by the monotonic clock. */
+  /** Since when a guard has owed a verdict, by the monotonic clock. */
   #owedSinceMs: number | undefined;
 
-  private constructor(options: SettingsVerdictsOptions) {
+  private constructor(options: GuardVerdictsOptions) {
     this.#options = options;
+    // Updater 0.4.0 reads this file too, and takes a reason that it does not know for `SettingsUndecided`.
     this.#path = `${options.paths.stateDirectory}/settings-verdicts.json`;
   }
 
-  /** Reads the stored verdicts. If that fails, the guard's record still decides about the latest upgrade. */
-  static async open(options: SettingsVerdictsOptions): Promise<SettingsVerdicts> {
-    const verdicts = new SettingsVerdicts(options);
-    await verdicts.#load().catch((error) => verdicts.#logFailure("verdicts on settings not read", error));
+  /** Reads the stored verdicts. If that fails, the guards' records still decide about the latest upgrade. */
+  static async open(options: GuardVerdictsOptions): Promise<GuardVerdicts> {
+    const verdicts = new GuardVerdicts(options);
+    await verdicts.#load().catch((error) => verdicts.#logFailure("verdicts on upgrades not read", error));
     return verdicts;
   }
 
-  /** Reads the guard's record, and stores the verdict on the ledger's latest upgrade once that is a failure. */
+  /** Reads the guards' records, and stores the verdict on the ledger's latest upgrade once that is a failure. */
   refresh(ledger: Ledger): Promise<void> {
     return this.#refreshes.runExclusive(async () => {
-      const { clock, guard } = this.#options;
-      this.#record = await guard.read();
+      const { clock, settings, trial } = this.#options;
+      // The packages get their verdict last. Once they have one, the settings' record that is read next is final too.
+      await trial?.refresh();
+      this.#record = await settings?.read() ?? null;
       if (this.#owesVerdict(ledger)) this.#owedSinceMs ??= clock.monotonicMs();
       else this.#owedSinceMs = undefined;
+      if (this.#isOverdue && !isUpgrading(ledger)) await trial?.noteOverdue();
       const attemptId = ledger.run?.attempt.attemptId;
       if (attemptId === undefined || this.#failures.has(attemptId)) return;
       const result = this.#resultOf(attemptId, ledger);
       if (result.kind !== "failed") return;
       this.#failures.set(attemptId, { reason: result.reason, error: result.error });
-      await this.#store(attemptId, ledger).catch((error) => this.#logFailure("verdict on settings not stored", error));
+      await this.#store(attemptId, ledger).catch((error) => this.#logFailure("verdict on upgrade not stored", error));
     });
   }
 
@@ -98,27 +113,38 @@ export class SettingsVerdicts {
     return this.#owedSinceMs !== undefined && !this.#isOverdue;
   }
 
-  report({ run }: Ledger): SettingsReport {
+  report({ run }: Ledger): VerdictReport {
     const undoneSettings = undoneSettingsOf(this.#record, run?.summary);
-    return defined({ undoneSettings, settingsProblem: this.#record?.problem });
+    return defined({
+      undoneSettings,
+      settingsProblem: this.#record?.problem,
+      upgradeTrial: this.#options.trial?.report,
+    });
   }
 
   /** Corrects the status of any upgrade in the ledger, by what the last {@link refresh} has found. */
   correct(status: SystemUpgradeStatus, ledger: Ledger): SystemUpgradeStatus {
-    return withSettingsResult(status, this.#resultOf(status.attemptId, ledger));
+    return withTrialResult(status, this.#resultOf(status.attemptId, ledger));
   }
 
-  #resultOf(attemptId: string, { run }: Ledger): SettingsResult {
+  #resultOf(attemptId: string, { run }: Ledger): TrialResult {
     const failure = this.#failures.get(attemptId);
     if (failure !== undefined) return { kind: "failed", ...failure };
     if (run?.attempt.attemptId !== attemptId) return { kind: "unchanged" };
-    return judgeSettings(run, this.#record, this.#isOverdue);
+    return this.#judge(run, this.#isOverdue);
   }
 
-  /** Settings that a failed upgrade has installed owe nothing until the device reboots. */
+  #judge(run: LedgerRun, isOverdue: boolean): TrialResult {
+    if (!dependsOnTrial(run)) return { kind: "unchanged" };
+    const settings = judgeSettings(run, this.#record, isOverdue);
+    const packages = this.#options.trial?.judge(run.attempt.attemptId, isOverdue);
+    return packages === undefined ? settings : combineResults(settings, packages);
+  }
+
+  /** What a failed upgrade has installed is owed no verdict until the device reboots. */
   #owesVerdict({ run }: Ledger): boolean {
-    if (this.#record?.verdict === "pending") return true;
-    return run !== null && judgeSettings(run, this.#record, false).kind === "waiting";
+    if (this.#record?.verdict === "pending" || this.#options.trial?.isPending) return true;
+    return run !== null && this.#judge(run, false).kind === "waiting";
   }
 
   get #isOverdue(): boolean {

@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { errnoError } from "../../lib/durable/file_system.ts";
 import { NO_FALLBACK } from "../../testing/samples/ledger_samples.ts";
-import { executeStep } from "./machine.ts";
+import { executeStep } from "./steps.ts";
 import type { BootFallback, KernelScope, PackageState } from "./ports.ts";
 import type { SystemEffect, SystemEvent } from "./events.ts";
 import type { UpgradePlan } from "./upgrade_plan.ts";

@@ -1,0 +1,158 @@
+/**
+ * The trial of upgraded packages, as the updater runs it: it commands the guard, and keeps the history of its verdicts.
+ *
+ * @module
+ */
+import { defined } from "../../../contracts/core/defined.ts";
+import type { UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
+import { Mutex } from "../../../lib/mutex.ts";
+import type { PackageVersions } from "../ports.ts";
+import type { AptChoice, Obstacle, PlanDifference, TrialSteps, TrialVerdicts } from "../trial_port.ts";
+import type { TrialResult } from "../trial_result.ts";
+import type { PackageVersion } from "../upgrade_plan.ts";
+import { HistoryStore, type HistoryStoreOptions } from "./history_store.ts";
+import { judgePackages, reportOf, withChoice, withNewTask, withTaskChange, withVerdict } from "./trial_history.ts";
+import { afterAcceptance, afterInstall, versionsToHold } from "./undone_versions.ts";
+import { isKept, trialText, type UpgradeGuard, type UpgradeRecord } from "./upgrade_guard.ts";
+
+interface PackageTrialOptions extends HistoryStoreOptions {
+  readonly guard: UpgradeGuard;
+  readonly versions: Pick<PackageVersions, "installed">;
+}
+
+export class PackageTrial implements TrialSteps, TrialVerdicts {
+  readonly #options: PackageTrialOptions;
+  readonly #store: HistoryStore;
+  /** Keeps a status request from adding a record that a task has replaced meanwhile. */
+  readonly #reads = new Mutex();
+  #record: UpgradeRecord | null = null;
+  #isTurnedOn = false;
+
+  private constructor(options: PackageTrialOptions, store: HistoryStore) {
+    this.#options = options;
+    this.#store = store;
+  }
+
+  static async open(options: PackageTrialOptions): Promise<PackageTrial> {
+    return new PackageTrial(options, await HistoryStore.open(options));
+  }
+
+  get hasTrial(): boolean {
+    return this.#store.history.task?.trial === "on";
+  }
+
+  get hasUndoneVersions(): boolean {
+    return this.#store.history.versions.length > 0;
+  }
+
+  get versionsToHold(): readonly PackageVersion[] {
+    return versionsToHold(this.#store.history.versions, this).map(({ name, version }) => ({ name, version }));
+  }
+
+  get isPending(): boolean {
+    return this.#record?.verdict === "pending";
+  }
+
+  get report(): UpgradeTrial | undefined {
+    return this.#isTurnedOn ? reportOf(this.#store.history) : undefined;
+  }
+
+  refresh(): Promise<void> {
+    return this.#reads.runExclusive(async () => {
+      const { guard } = this.#options;
+      this.#isTurnedOn = await guard.isTurnedOn();
+      this.#record = await guard.read();
+      await this.#store.update((history) => withVerdict(history, this.#record));
+    });
+  }
+
+  judge(attemptId: string, isOverdue: boolean): TrialResult {
+    return judgePackages(this.#store.history, this.#record, { attemptId, isOverdue });
+  }
+
+  async noteOverdue(): Promise<void> {
+    if (isKept(this.#record)) await this.#store.update((history) => withTaskChange(history, { outcome: "overdue" }));
+  }
+
+  async isSystemKept(): Promise<boolean> {
+    await this.refresh();
+    return isKept(this.#record);
+  }
+
+  async begin(attemptId: string, signal: AbortSignal): Promise<void> {
+    await this.refresh();
+    const isOn = this.#isTurnedOn;
+    const { task } = this.#store.history;
+    if (task?.attemptId === attemptId) return;
+    if (!isOn && task === undefined && this.#record === null) return;
+    // Turning the trial off must free a device whose guard gives no verdict.
+    if (!isOn && task?.outcome === "overdue") await this.#drop(signal);
+    if (isOn && !isKept(this.#record)) await this.#compareWithInstalled(afterAcceptance, signal);
+    await this.#store.update((history) => withNewTask(history, attemptId, isOn));
+  }
+
+  async keep(signal: AbortSignal): Promise<void> {
+    const { task } = this.#store.history;
+    if (task?.trial !== "on") return;
+    // The guard overwrites its last verdict, so that must be on disk first.
+    await this.flush();
+    const failure = await this.#options.guard.keep(task.attemptId, signal);
+    await this.refresh();
+    const record = this.#record?.task === task.attemptId ? this.#record : null;
+    if (failure === undefined && record?.verdict === "installed") {
+      await this.#store.update((history) => defined({ ...history, obstacle: undefined }));
+      return;
+    }
+    const detail = failure ?? "the guard did not keep the system";
+    await this.giveUp(record?.obstacle ?? { reason: "GuardFailed", detail }, signal);
+  }
+
+  async noteDownloadEnd(signal: AbortSignal): Promise<void> {
+    const { task } = this.#store.history;
+    if (task?.trial === "on" && await this.isSystemKept()) await this.#options.guard.keep(task.attemptId, signal);
+  }
+
+  async giveUp({ reason, detail }: Obstacle, signal: AbortSignal): Promise<void> {
+    // The obstacle is stored first. Otherwise a restarted updater could keep a system that has passed no trial.
+    if (this.hasTrial) {
+      const obstacle = { reason, detail: trialText(detail) };
+      this.#options.log.warn("system upgrade runs without a trial", obstacle);
+      await this.#store.update((history) => withTaskChange({ ...history, obstacle }, { trial: "obstructed" }));
+    }
+    await this.#drop(signal);
+  }
+
+  async finish(signal: AbortSignal): Promise<void> {
+    await this.#compareWithInstalled(afterInstall, signal);
+    await this.refresh();
+    if (this.#record?.verdict !== "installed") return;
+    await this.#options.guard.finish(signal);
+    await this.refresh();
+  }
+
+  reviewChoice(choice: AptChoice): Promise<void> {
+    return this.#store.update((history) => withChoice(history, choice));
+  }
+
+  notePlan(difference: PlanDifference): Promise<void> {
+    return this.#store.update((history) => withTaskChange(history, difference));
+  }
+
+  flush(): Promise<void> {
+    return this.#store.flush();
+  }
+
+  async #drop(signal: AbortSignal): Promise<void> {
+    if (!await this.isSystemKept()) return;
+    await this.#options.guard.drop(signal);
+    await this.refresh();
+  }
+
+  /** Applies a rule to the undone and the installed versions. If dpkg cannot list those, the next task does it. */
+  async #compareWithInstalled(rule: typeof afterInstall, signal: AbortSignal): Promise<void> {
+    if (!this.hasUndoneVersions) return;
+    const installed = await this.#options.versions.installed(signal);
+    if (!installed.ok) return;
+    await this.#store.update((history) => ({ ...history, versions: rule(history.versions, installed.value) }));
+  }
+}

@@ -1,0 +1,142 @@
+/**
+ * What the updater remembers about trials of packages, and what that means for a task's result and for the device's
+ * report. Pure.
+ *
+ * @module
+ */
+import { defined } from "../../../contracts/core/defined.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import { PACKAGES_NAMED_MAX, SHORT_TEXT_MAX_CHARS } from "../../../contracts/core/limits.ts";
+import type { UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
+import type { AptChoice, Obstacle, PlanDifference } from "../trial_port.ts";
+import { failedResult, type TrialResult } from "../trial_result.ts";
+import { isAmong, type PackageVersion, shortList, versionText, without } from "../upgrade_plan.ts";
+import { afterChoice, afterRollback, isRejected, lackingVersions, type UndoneVersion } from "./undone_versions.ts";
+import { isKept, type UpgradeRecord } from "./upgrade_guard.ts";
+
+export interface TrialTask extends PlanDifference {
+  readonly attemptId: string;
+  /** `off` and `on` say how the task found the switch. `obstructed` is `on`, after an obstacle. */
+  readonly trial: "off" | "on" | "obstructed";
+  /** Set if the guard has undone the task, or has taken too long. */
+  readonly outcome?: "undone" | "overdue";
+}
+
+export interface TrialHistory {
+  /** The latest task. Absent on a device that has never used the trial. */
+  readonly task?: TrialTask;
+  /** The `task` of the last record whose verdict is part of this history. */
+  readonly judgedTask?: string;
+  /** The first of the latest tasks that have all skipped an apt source. */
+  readonly firstPartialTask?: string;
+  /** The latest obstacle. It stays until a system is kept again, because a task with nothing to do looks for none. */
+  readonly obstacle?: Obstacle;
+  /** The failed check of the latest rollback. */
+  readonly cause?: string;
+  /** The failed check of the latest rollback that has rejected a version. */
+  readonly rejectionCause?: string;
+  /** Oldest first. */
+  readonly versions: readonly UndoneVersion[];
+}
+
+export const EMPTY_HISTORY: TrialHistory = { versions: [] };
+
+const UNKNOWN_CAUSE = "a check failed";
+
+function newTask(attemptId: string, trial: TrialTask["trial"]): TrialTask {
+  return { attemptId, trial, heldBack: [], substitutes: [] };
+}
+
+/** Begins a task. If the trial is off, that forgets all undone versions. */
+export function withNewTask(history: TrialHistory, attemptId: string, isOn: boolean): TrialHistory {
+  if (isOn) return { ...history, task: newTask(attemptId, "on") };
+  return defined({ ...EMPTY_HISTORY, judgedTask: history.judgedTask, task: newTask(attemptId, "off") });
+}
+
+export function withTaskChange(history: TrialHistory, change: Partial<TrialTask>): TrialHistory {
+  return history.task === undefined ? history : { ...history, task: { ...history.task, ...change } };
+}
+
+/**
+ * Adds the guard's verdict, unless the history has it already. A rollback counts for the latest task even if the record
+ * names an earlier one, because it has undone every task since the system was kept.
+ */
+export function withVerdict(history: TrialHistory, record: UpgradeRecord | null): TrialHistory {
+  if (record === null || isKept(record) || record.task === history.judgedTask) return history;
+  const { brought, cause, isSuspect, obstacle, task: judgedTask } = record;
+  if (record.verdict === "accepted") return obstacle === undefined ? history : { ...history, judgedTask, obstacle };
+  const task: TrialTask = { ...history.task ?? newTask(judgedTask, "on"), outcome: "undone" };
+  const versions = afterRollback(history.versions, { brought, isSuspect, substitutes: task.substitutes });
+  const hasRejected = isSuspect && versions.filter(isRejected).some(isAmong(brought));
+  const rejectionCause = hasRejected ? cause : history.rejectionCause;
+  return defined({ ...history, task, judgedTask, versions, cause, rejectionCause });
+}
+
+/**
+ * Adds apt's choice. A source that is skipped once hides its versions without withdrawing them, so that choice does not
+ * count. The next task's does, or a source that is gone for good would keep every rejection in force.
+ */
+export function withChoice(history: TrialHistory, choice: AptChoice): TrialHistory {
+  const attemptId = history.task?.attemptId;
+  const firstPartialTask = choice.isPartial ? history.firstPartialTask ?? attemptId : undefined;
+  const versions = firstPartialTask === attemptId ? history.versions : afterChoice(history.versions, choice);
+  return defined({ ...history, firstPartialTask, versions });
+}
+
+/**
+ * Judges the latest task by its packages. Every task fails while it holds versions back. Otherwise a canary would pass
+ * the next task, which would send those versions to all other devices.
+ */
+export function judgePackages(
+  history: TrialHistory,
+  record: UpgradeRecord | null,
+  { attemptId, isOverdue }: { readonly attemptId: string; readonly isOverdue: boolean },
+): TrialResult {
+  if (isKept(record)) {
+    if (!isOverdue) return { kind: "waiting", detail: "the upgraded packages are on trial" };
+    return failedResult("PackagesUndecided", "the packages got no verdict from fleet-upgrade-trial.service");
+  }
+  const { obstacle, rejectionCause = UNKNOWN_CAUSE, task } = history;
+  if (task?.attemptId !== attemptId) return { kind: "unchanged" };
+  if (task.outcome === "undone") return judgeRollback(history, task, record?.brought ?? []);
+  if (task.heldBack.length === 0) return { kind: "unchanged" };
+  if (task.trial === "obstructed" && obstacle !== undefined) {
+    const problem = `undone packages are held back without a trial (${obstacle.reason}: ${obstacle.detail})`;
+    return failedResult("PackagesHeldBack", naming(problem, task.heldBack));
+  }
+  const problem = `rejected packages are held back, because ${rejectionCause}`;
+  return failedResult("PackagesRejected", naming(problem, task.heldBack));
+}
+
+function judgeRollback(
+  { cause = UNKNOWN_CAUSE, versions }: TrialHistory,
+  { heldBack }: TrialTask,
+  brought: readonly PackageVersion[],
+): TrialResult {
+  const undone = `the upgrade was undone, because ${cause}`;
+  const rejected = versions.filter(isRejected).filter(isAmong([...brought, ...heldBack]));
+  if (rejected.length === 0) return failedResult("PackagesUndecided", naming(undone, brought));
+  const error = naming(`${undone}; rejected`, rejected);
+  const others = without(brought, rejected);
+  return failedResult("PackagesRejected", others.length === 0 ? error : naming(`${error}; also undone`, others));
+}
+
+function naming(problem: string, versions: readonly PackageVersion[]): string {
+  return versions.length === 0 ? problem : `${problem}: ${shortList(versions.map(versionText))}`;
+}
+
+/** The report of a device whose trial is turned on. If any version is rejected, it names only the rejected ones. */
+export function reportOf({ cause, obstacle, rejectionCause, versions }: TrialHistory): UpgradeTrial {
+  const lacking = lackingVersions(versions);
+  if (lacking.length === 0) return defined({ obstacle });
+  const rejected = lacking.filter(isRejected);
+  const undone = rejected.length > 0
+    ? { verdict: "rejected", ...summaryOf(rejected, rejectionCause) } as const
+    : { verdict: "undecided", ...summaryOf(lacking, cause) } as const;
+  return defined({ obstacle, undone });
+}
+
+function summaryOf(versions: readonly PackageVersion[], cause = UNKNOWN_CAUSE) {
+  const packages = versions.slice(0, PACKAGES_NAMED_MAX).map((one) => bounded(versionText(one), SHORT_TEXT_MAX_CHARS));
+  return { cause, count: versions.length, packages };
+}

@@ -1,0 +1,74 @@
+/**
+ * What a system upgrade needs from the trial of its packages. The folder `trial/` implements it.
+ *
+ * @module
+ */
+import type { TrialObstacleReason, UpgradeTrial } from "../../contracts/devices/upgrade_trial.ts";
+import type { TrialResult } from "./trial_result.ts";
+import type { PackageVersion } from "./upgrade_plan.ts";
+
+/** Why a task runs without a trial. */
+export interface Obstacle {
+  readonly reason: TrialObstacleReason;
+  readonly detail: string;
+}
+
+/** What apt would install if no version were held back. */
+export interface AptChoice {
+  readonly planned: readonly PackageVersion[];
+  readonly installed: readonly PackageVersion[];
+  /** Whether the task has skipped an apt source. */
+  readonly isPartial: boolean;
+}
+
+/** How holding back has changed apt's plan. */
+export interface PlanDifference {
+  readonly heldBack: readonly PackageVersion[];
+  /** The versions that apt installs only because others are held back, such as an older one from another suite. */
+  readonly substitutes: readonly PackageVersion[];
+}
+
+/** The trial's part in the steps of the current task. Every call can be repeated after a restart of the updater. */
+export interface TrialSteps {
+  /** Whether the trial was turned on when the task began, and the task has met no obstacle. */
+  readonly hasTrial: boolean;
+  /** Whether the device remembers a version that it has undone. */
+  readonly hasUndoneVersions: boolean;
+  /** The rejected versions. In a task without a trial, all undone versions. */
+  readonly versionsToHold: readonly PackageVersion[];
+  /** Begins a task, and reads whether the trial is turned on. */
+  begin(attemptId: string, signal: AbortSignal): Promise<void>;
+  /** Whether a system is kept, for a trial that is under way or begins at the next boot. */
+  isSystemKept(): Promise<boolean>;
+  /** Keeps the system if the task has a trial. If the guard cannot, the task has no trial afterwards. */
+  keep(signal: AbortSignal): Promise<void>;
+  /** Tells the guard that dpkg is about to run, so that edits of `/etc` during the download are never undone. */
+  noteDownloadEnd(signal: AbortSignal): Promise<void>;
+  /** Drops any kept system, and lets the task go on without a trial. */
+  giveUp(obstacle: Obstacle, signal: AbortSignal): Promise<void>;
+  /** Tells the guard that the task will not run apt again. */
+  finish(signal: AbortSignal): Promise<void>;
+  /** Lifts the rejections if apt's choice has changed. */
+  reviewChoice(choice: AptChoice): Promise<void>;
+  notePlan(difference: PlanDifference): Promise<void>;
+  /**
+   * Makes sure that all the above is on disk. The other calls survive a full disk, so that they can make room.
+   *
+   * @throws {FleetError} `E_FS_*` if the disk refuses
+   */
+  flush(): Promise<void>;
+}
+
+/** The trial's verdicts, as the last {@link refresh} has found them. */
+export interface TrialVerdicts {
+  /** Whether the guard is checking or undoing packages. */
+  readonly isPending: boolean;
+  /** Undefined if the trial is turned off. */
+  readonly report: UpgradeTrial | undefined;
+  /** Reads the guard's record, and stores a new verdict. */
+  refresh(): Promise<void>;
+  /** Judges the latest task, once all its steps have gone well. */
+  judge(attemptId: string, isOverdue: boolean): TrialResult;
+  /** Notes that the latest task has ended without the guard's verdict. */
+  noteOverdue(): Promise<void>;
+}

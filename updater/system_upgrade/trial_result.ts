@@ -1,0 +1,80 @@
+/**
+ * What the trials of settings and packages make of the result of a system upgrade. Pure.
+ *
+ * The ledger records an upgrade as ended at the boot that begins its trial, because older updaters refuse a ledger with
+ * a new phase, step or reason. So the updater corrects the status that it reports.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/core/defined.ts";
+import type { FailureClass } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { type LedgerRun, statusOfRun } from "../../contracts/updater/ledger.ts";
+import { hasOnlySkippedSources, type SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
+
+/** The failures that a trial can add to an upgrade, and their classes. A test compares this table with the docs. */
+export const TRIAL_FAILURES = {
+  SettingsNotInstalled: "policy",
+  SettingsRejected: "policy",
+  SettingsUndecided: "environment",
+  PackagesUndecided: "environment",
+  PackagesRejected: "policy",
+  PackagesHeldBack: "environment",
+} as const satisfies Record<string, FailureClass>;
+
+export interface TrialFailure {
+  readonly reason: keyof typeof TRIAL_FAILURES;
+  readonly error: string;
+}
+
+export type TrialResult =
+  /** The ledger's status stands. */
+  | { readonly kind: "unchanged" }
+  /** The upgrade has no result until the guard has a verdict. */
+  | { readonly kind: "waiting"; readonly detail: string }
+  | { readonly kind: "failed" } & TrialFailure;
+
+export function failedResult(reason: TrialFailure["reason"], error: string): TrialResult {
+  return { kind: "failed", reason, error: bounded(error) };
+}
+
+/**
+ * Whether a trial decides an upgrade's result. An upgrade that is still running has no result yet, and one that broke
+ * off has a better reason.
+ */
+export function dependsOnTrial(run: LedgerRun): boolean {
+  return run.phase === "succeeded" || hasOnlySkippedSources(statusOfRun(run));
+}
+
+/** Combines the results of both trials. The packages' reason wins, but rejected settings must stop the schedule. */
+export function combineResults(settings: TrialResult, packages: TrialResult): TrialResult {
+  if (settings.kind === "waiting" || packages.kind === "unchanged") return settings;
+  if (packages.kind === "waiting" || settings.kind === "unchanged") return packages;
+  const [first, second] = settings.reason === "SettingsRejected" ? [settings, packages] : [packages, settings];
+  return failedResult(first.reason, `${first.error}; ${second.error}`);
+}
+
+/** Corrects the status of a system upgrade that the ledger has recorded as ended. */
+export function withTrialResult(status: SystemUpgradeStatus, result: TrialResult): SystemUpgradeStatus {
+  const earlier = status.transitions.slice(0, -1);
+  switch (result.kind) {
+    case "unchanged":
+      return status;
+    case "waiting":
+      return defined({
+        ...status,
+        phase: "rebooting",
+        detail: result.detail,
+        transitions: earlier,
+        reason: undefined,
+        failureClass: undefined,
+        error: undefined,
+        completedAt: undefined,
+      });
+    case "failed": {
+      const { error, reason } = result;
+      const transitions = [...earlier, { phase: "failed", at: status.updatedAt, code: reason } as const];
+      return { ...status, phase: "failed", reason, failureClass: TRIAL_FAILURES[reason], error, transitions };
+    }
+  }
+}
