@@ -1,11 +1,14 @@
 import { assert, assertEquals, assertGreater } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { encodeUpdaterResponse } from "../../contracts/updater/updater_protocol.ts";
 import type { BusEntry, KvBucket, WatchEvent } from "../../lib/bus/port.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { type FakeDevice, onDevice } from "../../testing/agent/upgrade_loop.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";
 import { attemptOf, DEVICE_ID, uuidOf } from "../../testing/samples/agent_samples.ts";
+import { HELD_BACK_TRIAL } from "../../testing/samples/fleet_documents.ts";
 import type { AgentIntent } from "./agent_rules.ts";
 import { agentIntentSource } from "./agent_upgrades.ts";
 import { IntentCache } from "./intent_cache.ts";
@@ -181,4 +184,13 @@ Deno.test("IntentLoop does not rest while an intent is deferred", () =>
     await device.intend(attemptOf(1));
     await device.until("the deferral", () => life.loop.deferred !== undefined);
     assertGreater(await pollsPerMinute(device, 2), 11);
+  }));
+
+Deno.test("IntentLoop passes on the report of the upgrade trial for as long as the updater has one", () =>
+  onDevice(async ({ clock, script }, life) => {
+    for (const upgradeTrial of [{}, HELD_BACK_TRIAL, undefined]) {
+      script.answerStatusWith = encodeUpdaterResponse({ ok: true, state: defined({ ...script.state, upgradeTrial }) });
+      await clock.advance(MINUTE_MS);
+      assertEquals(life.updater.summary?.upgradeTrial, upgradeTrial);
+    }
   }));

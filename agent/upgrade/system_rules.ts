@@ -22,8 +22,8 @@ import { type TaskAttempt, taskAttempt } from "../../contracts/updater/reboot.ts
 import {
   APT_FULL_UPGRADE_V1,
   type FirstHeartbeat,
-  hasUnprovenSettings,
   isPartialUpgrade,
+  isSafeFailure,
   isTerminalSystemPhase,
   SYSTEM_UPGRADE_SCHEMA,
   type SystemUpgradeReason,
@@ -254,11 +254,11 @@ function isSameAttempt(one: SystemUpgradeStatus, other: SystemUpgradeStatus): bo
 }
 
 /**
- * Whether the upgrade has patched the device, and the operator must learn whether the device still works. The device
+ * Whether the upgrade has left a whole system, and the operator must learn whether the device still works. The device
  * proves that with a heartbeat, before the upgrade spreads to other devices or the schedule goes on.
  */
 export function needsHeartbeat(status: SystemUpgradeStatus): boolean {
-  return status.phase === "succeeded" || isPartialUpgrade(status) || hasUnprovenSettings(status);
+  return status.phase === "succeeded" || isPartialUpgrade(status) || isSafeFailure(status);
 }
 
 /** Returns the system upgrade status to publish to NATS, or null if there is nothing to publish now. */

@@ -57,7 +57,15 @@ Deno.test("SystemUpgrades reports a success at once, and its heartbeat when the 
     assert((await device.status(1))?.firstHeartbeat !== undefined);
   }));
 
-for (const reason of ["SourcesSkipped", "SettingsNotInstalled", "SettingsUndecided"] as const) {
+const FAILURES_WITH_HEARTBEAT = [
+  "SourcesSkipped",
+  "SettingsNotInstalled",
+  "SettingsUndecided",
+  "PackagesUndecided",
+  "PackagesRejected",
+  "PackagesHeldBack",
+] as const;
+for (const reason of FAILURES_WITH_HEARTBEAT) {
   Deno.test(`SystemUpgrades reports the failure ${reason} only together with its heartbeat`, () =>
     onDevice(async (device) => {
       device.beating = false;

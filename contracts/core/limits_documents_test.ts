@@ -7,6 +7,7 @@ import { agentUpgradeAttempt, agentUpgradeStatus, type PostMortem, selfTestRepor
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "../buckets.ts";
 import { BLOCKED_CAUSES } from "../devices/device_blockers.ts";
 import { deviceGroups, deviceInfo, heartbeat } from "../devices/device.ts";
+import { TRIAL_TEXT_MAX_CHARS } from "../devices/upgrade_trial.ts";
 import { deviceSpec, deviceStatus } from "../membership/device_resource.ts";
 import { ARCHITECTURES, BINARY_FORMS } from "./formats.ts";
 import { JOURNAL_HISTORY_MAX, JOURNAL_MAX_BYTES } from "../updater/journal.ts";
@@ -32,6 +33,7 @@ import {
   MOUNT_PATH_MAX_CHARS,
   MOUNTS_MAX,
   NOTIFY_MESSAGE_MAX_BYTES,
+  PACKAGES_NAMED_MAX,
   PATH_MAX_CHARS,
   POST_MORTEM_LINE_MAX_CHARS,
   POST_MORTEM_MAX_BYTES,
@@ -163,10 +165,15 @@ pure("limits: the journal holds the whole history and the largest transaction", 
 });
 
 pure("limits: device info and heartbeat with every field at its limit fit their buckets", () => {
+  const cause = plain(TRIAL_TEXT_MAX_CHARS);
+  const upgradeTrial = {
+    obstacle: { reason: short, detail: cause },
+    undone: { verdict: "undecided", cause, count: 9_999, packages: Array(PACKAGES_NAMED_MAX).fill(short) },
+  };
   const largestInfo = deviceInfo({
     ...info,
     os: { name: short, version: short, kernel: short },
-    updater: { version: "1.3.0", capabilities: Array(CAPABILITIES_MAX).fill(short) },
+    updater: { version: "1.3.0", capabilities: Array(CAPABILITIES_MAX).fill(short), upgradeTrial },
     blocked: dense(DETAIL_MAX_CHARS),
     bootId: short,
   }, "");

@@ -183,12 +183,20 @@ export function isPartialUpgrade({ phase, reason }: Pick<SystemUpgradeStatus, "p
   return phase === "failed" && reason === "SourcesSkipped";
 }
 
+/** Whether an upgrade has failed because the device undid packages, or held back versions that it had undone before. */
+export function hasUndonePackages({ phase, reason }: Pick<SystemUpgradeStatus, "phase" | "reason">): boolean {
+  return phase === "failed" &&
+    (reason === "PackagesUndecided" || reason === "PackagesRejected" || reason === "PackagesHeldBack");
+}
+
 /**
- * Whether an upgrade has failed only because its settings did not arrive, or were undone although they may be good. A
- * canary with this result stops its task. It stops the schedule only if the patches of the same task have harmed it.
+ * Whether an upgrade has failed, but left a whole system that needs no repair: its settings did not arrive or are
+ * undecided, or the device has undone packages. A canary with this result stops its task. It stops the schedule only if
+ * the task has harmed its agent or its deployments.
  */
-export function hasUnprovenSettings({ phase, reason }: Pick<SystemUpgradeStatus, "phase" | "reason">): boolean {
-  return phase === "failed" && (reason === "SettingsNotInstalled" || reason === "SettingsUndecided");
+export function isSafeFailure(status: Pick<SystemUpgradeStatus, "phase" | "reason">): boolean {
+  const lacksSettings = status.reason === "SettingsNotInstalled" || status.reason === "SettingsUndecided";
+  return (status.phase === "failed" && lacksSettings) || hasUndonePackages(status);
 }
 
 /** Decodes an apt package name: `name`, or `name:arch` for a foreign architecture. */
@@ -386,8 +394,9 @@ export type SystemUpgradeStatus = {
   /** The systemd unit whose journal has the details. */
   readonly journalUnit?: string;
   /**
-   * The first heartbeat that the broker acknowledged after a success, or after a failure that leaves the
-   * device patched: `SourcesSkipped`, `SettingsNotInstalled` or `SettingsUndecided`.
+   * The first heartbeat that the broker acknowledged after a success, or after a failure that leaves a whole
+   * system: `SourcesSkipped`, `SettingsNotInstalled`, `SettingsUndecided`, `PackagesUndecided`, `PackagesRejected` or
+   * `PackagesHeldBack`.
    */
   readonly firstHeartbeat?: FirstHeartbeat;
 };

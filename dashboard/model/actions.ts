@@ -259,7 +259,7 @@ export const RESTART: Action = {
 export const START_RUN: Action = {
   command: "task run",
   label: "Start a run",
-  effect: "It upgrades all packages on these devices, canaries first, and may reboot them. It cannot be undone.",
+  effect: "It upgrades all packages on these devices, canaries first, and may reboot them. You cannot undo it.",
   fields: [
     { name: "operand", label: "Name", required: true },
     { name: "group", label: "Groups", hint: "Separated by commas.", required: true, repeats: true },

@@ -8,7 +8,7 @@ import { NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/core/li
 import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
 import { isBlockedBy } from "../../contracts/devices/device_blockers.ts";
-import type { SystemUpgradeReason } from "../../contracts/updater/system_upgrade.ts";
+import { hasUndonePackages, type SystemUpgradeReason } from "../../contracts/updater/system_upgrade.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/transport/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../resources/conditions.ts";
@@ -28,6 +28,7 @@ import { isClockWrong } from "./vitals.ts";
 import { activeHolds, holdText } from "./holds.ts";
 import type { DeviceDetails } from "./sections.ts";
 import { settingsAdvice } from "./settings.ts";
+import { PIN_OR_WAIT, upgradeTrialAdvice } from "./upgrade_trial.ts";
 import { workloadAdvice } from "./workload_advice.ts";
 
 /**
@@ -86,6 +87,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     ...awaitedDeployments(details),
     failedSystemUpgradeAdvice(details),
     ...settingsAdvice(details.device),
+    ...upgradeTrialAdvice(details.device),
     failedPackageAdvice(status, name),
     damagedAgentAdvice(status, name),
     ...vitalsAdvice(details),
@@ -425,6 +427,9 @@ const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>
     "repair your apt repository if apt skipped it; otherwise correct Depends or Replaces, and build the settings again",
   SettingsRejected: "correct the settings, and publish a new build",
   SettingsUndecided: "if no outage or power cut explains it, correct the settings, and publish a new build",
+  PackagesUndecided: `if no outage or power cut explains it, ${PIN_OR_WAIT}`,
+  PackagesRejected: PIN_OR_WAIT,
+  PackagesHeldBack: `make the trial available again, and ${PIN_OR_WAIT}`,
   RebootRefused: "on the device, see what is blocking the reboot: systemd-inhibit --list; lslocks | grep dpkg",
 };
 
@@ -434,6 +439,8 @@ function failedSystemUpgradeAdvice({ device, systemUpgrades }: DeviceDetails): A
     reportedValue(status) ?? []
   );
   if (latest?.phase !== "failed") return undefined;
+  // The trial's report has advice of its own. An older agent does not forward that report.
+  if (hasUndonePackages(latest) && device.status?.upgradeTrial?.undone !== undefined) return undefined;
   const { error, reason = "Internal" } = latest;
   return advise("SystemUpgradeFailed", withCause(`The last system upgrade failed (${reason})`, error), [
     SYSTEM_UPGRADE_STEPS[reason as SystemUpgradeReason] ?? `look up ${reason} in docs/troubleshooting/reasons.md`,

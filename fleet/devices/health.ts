@@ -18,6 +18,7 @@ import type { DesiredReason } from "../releases/attempt.ts";
 import { diskUseText } from "./machine_health.ts";
 import { cannotMeter } from "./metering.ts";
 import { settingsProblems } from "./settings.ts";
+import { upgradeTrialProblems } from "./upgrade_trial.ts";
 
 /**
  * The problems that can keep an agent from working. One fault tends to cause several of them, so only the first that
@@ -47,6 +48,9 @@ export const DEVICE_PROBLEMS = [
   "CanarySettingsUndone",
   "SettingsUndone",
   "SettingsNotApplied",
+  "CanaryPackagesUndone",
+  "PackagesUndone",
+  "UpgradeTrialUnavailable",
   "AgentsDamaged",
   "DisksNearlyFull",
   "MemoryLow",
@@ -153,7 +157,7 @@ export function deviceProblems(device: Device): DeviceProblem[] {
     !isExplained(code, device)
   );
   if (cannotMeter(device)) found.push({ code: "CannotMeter" });
-  found.push(...settingsProblems(device));
+  found.push(...settingsProblems(device), ...upgradeTrialProblems(device));
   if (found.length === 0) return found;
   const symptom = SYMPTOMS.find((code) => found.some((sign) => sign.code === code));
   return found.filter(({ code }, index) =>

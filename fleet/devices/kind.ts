@@ -44,6 +44,7 @@ import { hostColumn, machineColumns, machineSection } from "./inventory.ts";
 import { absencesSection, healthSection } from "./machine_health.ts";
 import { meteringCell } from "./metering.ts";
 import { patchedColumn } from "./patching.ts";
+import { upgradeTrialField } from "./upgrade_trial.ts";
 import { DeploymentHistories, readRecentChanges } from "./recent_changes.ts";
 import { type DeviceDetails, deviceSections } from "./sections.ts";
 import { supportField } from "./support.ts";
@@ -300,6 +301,7 @@ function identityFields(details: DeviceDetails): Field[] {
     ["Updater", status && (updater ?? toned("unreachable", "bad"))],
     ["System", os && `${os.name} ${os.version}, kernel ${os.kernel}`],
     ["Patched", status?.systemUpgradedAt && instantWithAge(status.systemUpgradedAt, nowMs)],
+    upgradeTrialField(device),
     ["Hardware", joined(status?.workloads?.allowedDevices ?? [])],
     ["Lowest port", status?.workloads?.lowestPort?.toString()],
     ["Podman lacks", toned(joined(status?.workloads?.missingPackages ?? []), "busy")],

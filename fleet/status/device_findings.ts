@@ -7,6 +7,7 @@ import { DISK_NEARLY_FULL_PERCENT } from "../../contracts/devices/machine_health
 import { CLEAR_LOGIN_HINT } from "../../lib/bus/transport/clear_login.ts";
 import { DAMAGE_SHOWN_MS } from "../devices/damage.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../devices/health.ts";
+import { PIN_OR_WAIT } from "../devices/upgrade_trial.ts";
 import { AGENT_STEADY_AFTER_MS } from "../devices/vitals.ts";
 import { age, counted, NAMED_DEVICES_MAX, partialList } from "../display/format.ts";
 import { describeAction } from "../display/suggestions.ts";
@@ -28,6 +29,7 @@ interface Wording {
 }
 
 const SETTINGS_CURE = "A new build of the settings is the cure; the next task also tries an undecided version again";
+const PACKAGES_CURE = `The next trial tries undecided packages again; otherwise, ${PIN_OR_WAIT}`;
 
 /**
  * The message for each device problem. Devices that have stopped reporting are covered by `outage_findings.ts`, which
@@ -104,6 +106,18 @@ const WORDING: Readonly<Record<Exclude<DeviceProblemCode, "DevicesSilent">, Word
   SettingsNotApplied: {
     what: "A grant or another setting is not in effect on",
     next: "It stays so until you correct the cause and publish a new build of the settings",
+  },
+  CanaryPackagesUndone: {
+    what: "Packages were undone, which keeps all patches from other devices, on",
+    next: `A task that fails on a canary patches no other device. ${PACKAGES_CURE}`,
+  },
+  PackagesUndone: {
+    what: "Packages were undone on",
+    next: `They block no other device, but do not count as patched. ${PACKAGES_CURE}`,
+  },
+  UpgradeTrialUnavailable: {
+    what: "The upgrade trial is turned on, but could not be used on",
+    next: "They still install patches, but cannot undo one that cuts them off; remove the cause, or turn the trial off",
   },
   AgentsDamaged: {
     what: "The updater has replaced a damaged agent on",

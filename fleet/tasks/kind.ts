@@ -257,7 +257,7 @@ export function taskAdvice({ metadata, spec, status }: TaskRun, leftOut: readonl
       }
       return advise(
         `A canary failed, so the remaining devices were not ${words.done}${
-          isReboot ? "" : "; finished upgrades are not undone"
+          isReboot ? "" : "; successful upgrades are not undone"
         }`,
         [
           commandStep("find the cause", list("failed")),

@@ -47,8 +47,8 @@ export interface RunFacts {
    * waiting for such a deployment.
    */
   readonly recoverByMs?: number | undefined;
-  /** How many of the failed canaries are patched and back online, and lack only the fleet's settings. */
-  readonly backWithoutSettings?: number;
+  /** How many of the failed canaries are back online, and lack only the fleet's settings or undone packages. */
+  readonly safeFailures?: number;
   /** Whether a canary has passed only because root holds its settings, whose undone version other devices would get. */
   readonly hasHeldCanary?: boolean;
 }
@@ -62,20 +62,20 @@ type RunDecision =
   | { readonly kind: "wait"; readonly untilMs: number };
 
 export function decideRun(facts: RunFacts): RunDecision {
-  const { backWithoutSettings = 0, canaries, expiresAtMs, hasHeldCanary = false, nowMs, others, recoverByMs } = facts;
+  const { safeFailures = 0, canaries, expiresAtMs, hasHeldCanary = false, nowMs, others, recoverByMs } = facts;
   // One failed canary stops the run, whatever else is under way. Canaries that only skipped some apt sources and are
   // back online (`partial`) do not count.
   const failedCanaries = canaries.failed - canaries.partial;
-  if (failedCanaries > backWithoutSettings) return { kind: "fail", reason: "CanaryFailed" };
-  const lacksSettings = failedCanaries > 0 || hasHeldCanary;
+  if (failedCanaries > safeFailures) return { kind: "fail", reason: "CanaryFailed" };
+  const mustStop = failedCanaries > 0 || hasHeldCanary;
   if (recoverByMs !== undefined) {
     const untilMs = Math.min(recoverByMs, expiresAtMs);
     if (nowMs >= untilMs) return { kind: "fail", reason: "CanaryFailed" };
-    if (canaries.released === canaries.targets || lacksSettings) return { kind: "wait", untilMs };
+    if (canaries.released === canaries.targets || mustStop) return { kind: "wait", untilMs };
   }
-  // A canary that lacks only the settings stops the run too, but not before its deployments have recovered or run out
-  // of time. That decides whether the run's schedule stops as well.
-  if (lacksSettings) return { kind: "fail", reason: "CanaryFailed" };
+  // A canary that lacks only settings or undone packages stops the run too, but not before its deployments have
+  // recovered or run out of time. That decides whether the run's schedule stops as well.
+  if (mustStop) return { kind: "fail", reason: "CanaryFailed" };
   const failed = canaries.failed + others.failed;
   const ended = canaries.succeeded + others.succeeded + failed;
   // Check for completion before checking the deadline, so that results that arrived in time count even if read later.

@@ -10,8 +10,8 @@ import { isReboot } from "../../contracts/updater/reboot.ts";
 import {
   APT_FULL_UPGRADE_V1,
   hasOnlySkippedSources,
-  hasUnprovenSettings,
   isPartialUpgrade,
+  isSafeFailure,
   SYSTEM_UPGRADE_SCHEMA,
   type SystemUpgradeAttempt,
   type SystemUpgradeStatus,
@@ -71,7 +71,7 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
       bootId: firstHeartbeat?.bootId,
       hasChangedPackages: [...transitions, status].some(({ phase }) => phase === "upgrading" || phase === "rebooting"),
       hasOnlySkippedSources: hasOnlySkippedSources(status),
-      isBackWithoutSettings: hasUnprovenSettings(status) && firstHeartbeat !== undefined,
+      isBackAfterSafeFailure: isSafeFailure(status) && firstHeartbeat !== undefined,
       heldSettings: summary?.heldSettings?.offered ? summary.heldSettings.version : undefined,
       hasPassedWithoutHold: hasPassed && summary?.heldSettings === undefined,
       lacksSources: summary?.withoutSources === true,

@@ -53,10 +53,10 @@ export interface TaskEffects {
   /** True if the upgrade's only failure was that it had to skip some apt sources. */
   readonly hasOnlySkippedSources?: boolean;
   /**
-   * True if the upgrade failed only because its settings did not arrive or are undecided, and the device's agent has
-   * been ready since.
+   * True if the upgrade failed only because its settings did not arrive or are undecided, or because the device has
+   * undone packages, and if the device's agent has been ready since.
    */
-  readonly isBackWithoutSettings?: boolean;
+  readonly isBackAfterSafeFailure?: boolean;
   /**
    * The version of the settings that the device has undone, if other devices may still get it. Set only if the upgrade
    * has not failed for that reason, because root holds the package.

@@ -1,4 +1,6 @@
 import { assertEquals } from "@std/assert";
+import { defined } from "../../contracts/core/defined.ts";
+import { HELD_BACK_TRIAL } from "../../testing/samples/fleet_documents.ts";
 import { decodeBytes } from "../../contracts/core/codec.ts";
 import { type DeviceStatus, deviceStatus } from "../../contracts/membership/device_resource.ts";
 import {
@@ -169,4 +171,12 @@ Deno.test("a status has the problems of the settings for as long as the device r
   assertEquals(problems(troubled), [undoneSettings, "no grant", "no JSON"]);
   assertEquals(problems(nextDeviceStatus(troubled, facts({ info: null }))), problems(troubled));
   assertEquals(problems(nextDeviceStatus(troubled, facts())), [undefined, undefined, undefined]);
+});
+
+Deno.test("a status keeps the trial's report while the agent starts, and drops it when the trial is off", () => {
+  const updater = { version: "1.0.0", capabilities: [], upgradeTrial: HELD_BACK_TRIAL };
+  const undone = nextDeviceStatus(undefined, facts({ info: { ...INFO, updater } }));
+  const starting = defined({ ...INFO, updater: undefined, step: "device-info" as const });
+  const reports = [null, starting, facts().info].map((info) => nextDeviceStatus(undone, facts({ info })).upgradeTrial);
+  assertEquals(reports, [HELD_BACK_TRIAL, HELD_BACK_TRIAL, undefined]);
 });

@@ -91,7 +91,7 @@ export class CanaryChecks {
   /** The canaries that have finished since the last check. */
   readonly #unchecked = new Map<string, Canary>();
   #allCheckedAtMs = -Infinity;
-  #backWithoutSettings = 0;
+  #safeFailures = 0;
   #heldCanary: HeldCanary | undefined;
 
   constructor(context: Context, { baseline = [], canaries }: TaskPlan) {
@@ -113,8 +113,8 @@ export class CanaryChecks {
     if (canary?.state !== "working") return;
     canary.effects = effects;
     if (result.kind === "ignored" || result.kind === "accepted" || result.isLate) return;
-    const isBack = result.kind === "succeeded" || result.isPartial || effects.isBackWithoutSettings;
-    if (effects.isBackWithoutSettings) this.#backWithoutSettings++;
+    const isBack = result.kind === "succeeded" || result.isPartial || effects.isBackAfterSafeFailure;
+    if (effects.isBackAfterSafeFailure) this.#safeFailures++;
     const version = isBack ? this.#heldSettings(deviceId, effects) : undefined;
     if (version !== undefined) this.#heldCanary ??= { device: deviceId, version };
     canary.state = isBack ? "finished" : "failed";
@@ -155,9 +155,9 @@ export class CanaryChecks {
     return this.#canaries.values().some(({ baseline, state }) => state === "finished" && baseline.length > 0);
   }
 
-  /** How many canaries have failed only for lack of the fleet's settings. Their deployments are checked all the same. */
-  get backWithoutSettings(): number {
-    return this.#backWithoutSettings;
+  /** How many canaries have failed, but are back with a whole system. Their deployments are checked all the same. */
+  get safeFailures(): number {
+    return this.#safeFailures;
   }
 
   /** A canary that stops the run although its upgrade has passed, because the other devices would get bad settings. */
@@ -182,7 +182,7 @@ export class CanaryChecks {
       if (!effects?.hasChangedPackages) continue;
       if (state === "failed" && !effects.hasOnlySkippedSources) return deviceId;
       // Such a canary has failed, so it gets no benefit of the doubt if the run ends before it has recovered.
-      if (effects.isBackWithoutSettings && this.#awaited.has(deviceId)) return deviceId;
+      if (effects.isBackAfterSafeFailure && this.#awaited.has(deviceId)) return deviceId;
       const untilMs = state === "working" ? Infinity : this.#awaited.get(deviceId)?.untilMs;
       if (untilMs !== undefined && untilMs <= byMs) return deviceId;
     }

@@ -235,9 +235,9 @@ export class RunReconciler {
       const nowMs = time.nowMs();
       if (progress.counts.others.released > 0) checks.end();
       checks.check(nowMs);
-      const { awaited, backWithoutSettings, heldCanary } = checks;
-      const settings = { backWithoutSettings, hasHeldCanary: heldCanary !== undefined };
-      return decideRun({ nowMs, expiresAtMs, recoverByMs: awaited?.untilMs, ...settings, ...progress.counts });
+      const { awaited, safeFailures, heldCanary } = checks;
+      const canaryFacts = { safeFailures, hasHeldCanary: heldCanary !== undefined };
+      return decideRun({ nowMs, expiresAtMs, recoverByMs: awaited?.untilMs, ...canaryFacts, ...progress.counts });
     };
     let decision = decide();
     if (decision.kind === "fail" && isTimeout(decision.reason)) {

@@ -14,7 +14,11 @@ const FILTERS: Readonly<Record<HostLogName, readonly string[]>> = {
   "updater": ["--unit=fleet-updater.service", "--unit=fleet-updater-takeover.service"],
   // The second filter repeats a unit by its full name, because journalctl fails if it gets only a pattern that matches
   // no unit.
-  "system-upgrade": ["--unit=fleet-system-upgrade-*", "--unit=fleet-system-upgrade-step.service"],
+  "system-upgrade": [
+    "--unit=fleet-system-upgrade-*",
+    "--unit=fleet-system-upgrade-step.service",
+    "--unit=fleet-upgrade-trial.service",
+  ],
   "kernel": ["_TRANSPORT=kernel"],
 };
 

@@ -211,6 +211,7 @@ const FAILED = "CanaryFailed, 1 released";
 const TIMED_OUT = "CanaryTimedOut, 1 released";
 const SKIPPED = { reason: "SourcesSkipped", firstHeartbeat: FIRST_HEARTBEAT };
 const UNDECIDED = { reason: "SettingsUndecided", firstHeartbeat: FIRST_HEARTBEAT };
+const REJECTED_PACKAGES = { reason: "PackagesRejected", firstHeartbeat: FIRST_HEARTBEAT };
 const held = (offered: boolean) => ({
   reason: "NothingToDo",
   firstHeartbeat: FIRST_HEARTBEAT,
@@ -229,6 +230,11 @@ const ENDINGS: Ending[] = [
   ["is back without the settings", REBOOTED, { ...UNDECIDED, reason: "SettingsNotInstalled" }, FAILED, false],
   ["has undecided settings, and no proof of a READY agent", REBOOTED, { reason: UNDECIDED.reason }, FAILED, true],
   ["holds undone settings that are still offered", ["succeeded"], held(true), FAILED, false],
+  ["is back with undecided packages", REBOOTED, { ...UNDECIDED, reason: "PackagesUndecided" }, FAILED, false],
+  ["is back with rejected packages", REBOOTED, REJECTED_PACKAGES, FAILED, false],
+  ["had nothing to install but rejected packages", ["simulating", "failed"], REJECTED_PACKAGES, FAILED, false],
+  ["held packages back for lack of a trial", REBOOTED, { ...UNDECIDED, reason: "PackagesHeldBack" }, FAILED, false],
+  ["has rejected packages, and no proof of a READY agent", REBOOTED, { reason: "PackagesRejected" }, FAILED, true],
   ["never came back", ["upgrading", "rebooting"], {}, TIMED_OUT, true],
   ["came back without a READY agent", ["upgrading", "rebooting", "succeeded"], {}, TIMED_OUT, true],
 ];
@@ -272,20 +278,37 @@ Deno.test("a canary that passes with undone settings stops its task, although it
   }
 });
 
-Deno.test("a canary with undecided settings spares its schedule only if its deployment recovers", async () => {
-  for (const recovers of [true, false]) {
-    await using world = await shop();
-    await applySchedule(world);
-    await nextTick(world);
-    while (!world.canary.isRebooting) await world.tick();
-    await reportForCanary(world, REBOOTED, UNDECIDED);
-    world.canary.isUnhealthy = true;
-    await world.run(90);
-    assertEquals(await progress(world), "CanariesReleased, 1 released");
-    world.canary.isUnhealthy = !recovers;
-    await world.run(240);
-    assertEquals([await progress(world), await isStopped(world)], [FAILED, !recovers]);
-  }
+for (const result of [UNDECIDED, REJECTED_PACKAGES]) {
+  Deno.test(`a canary with ${result.reason} spares its schedule only if its deployment recovers`, async () => {
+    for (const recovers of [true, false]) {
+      await using world = await shop();
+      await applySchedule(world);
+      await nextTick(world);
+      while (!world.canary.isRebooting) await world.tick();
+      await reportForCanary(world, REBOOTED, result);
+      world.canary.isUnhealthy = true;
+      await world.run(90);
+      assertEquals(await progress(world), "CanariesReleased, 1 released");
+      world.canary.isUnhealthy = !recovers;
+      await world.run(240);
+      assertEquals([await progress(world), await isStopped(world)], [FAILED, !recovers]);
+    }
+  });
+}
+
+Deno.test("a canary with rejected packages does not count as patched, and its next success patches all", async () => {
+  await using world = await shop({ hasDeployment: false });
+  const isPatched = async () => (await world.store.get("Device", "canary"))?.status?.systemUpgradedAt !== undefined;
+  await applySchedule(world);
+  world.canary.hasNetwork = false;
+  await nextTick(world);
+  await reportForCanary(world, REBOOTED, REJECTED_PACKAGES);
+  await world.run(320);
+  assertEquals([await progress(world), await isPatched()], [FAILED, false]);
+  await nextTick(world);
+  await reportForCanary(world, ["succeeded"], { reason: "NothingToDo", firstHeartbeat: FIRST_HEARTBEAT });
+  await world.run(320);
+  assertEquals([await progress(world), await isPatched()], ["AllSucceeded, 2 released", true]);
 });
 
 Deno.test("a held canary succeeds, but stops its task and says why while its undone version is offered", async () => {
