@@ -1,5 +1,6 @@
 /**
- * The files with which a device cleans up after Podman and starts containers at boot, and stops them at shutdown.
+ * The files with which a device cleans up after Podman and starts containers at boot, checks their health without
+ * writing to the disk, and stops them at shutdown.
  *
  * A unit of the agent's user deletes the temporary copies that Podman leaves in `/var/tmp`. A rule for
  * `systemd-tmpfiles` would match other users' folders too, and a `TMPDIR` would override the device's own choice. The
@@ -13,8 +14,10 @@ export const CONTAINER_UNIT_FILES = [
   "fleet-containers-cleanup.service",
   "fleet-containers-start.service",
   "fleet-containers-stop.service",
+  "health-check.sh",
   "podman-restart.conf",
   "podman-service.conf",
   "stop-containers.sh",
+  "user-generator.sh",
   "user-manager.conf",
 ] as const;

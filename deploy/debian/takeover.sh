@@ -15,9 +15,14 @@ DENO=$LIBRARY/deno
 LINK=/usr/local/sbin/fleet-updater
 UNITS=/etc/systemd/system
 USER_UNITS=/etc/systemd/user
+PODMAN_DROP_IN=$USER_UNITS/podman.service.d/harmony-fleet.conf
+GENERATOR=/etc/systemd/user-generators/harmony-fleet
+ACCOUNT=fleet-agent
 CONTAINERS_STOP=fleet-containers-stop.service
 # Unlike /run/systemd/system, this directory takes precedence over /etc.
 TRIAL_UNITS=/run/systemd/system.control
+# This generator takes precedence over the one of the same name in /etc.
+TRIAL_GENERATOR=/run/systemd/user-generators/harmony-fleet
 UPDATER=fleet-updater.service
 AGENT=fleet-agent.service
 RECORDS=/var/lib/harmony-fleet/updater
@@ -28,7 +33,7 @@ PROBLEM=/run/harmony-fleet/package-problem
 # New files wait in a subdirectory of their destination, so that the switch needs only renames. The link goes last.
 NEXT=.harmony-next
 DESTINATIONS="$LIBRARY $UNITS $UNITS/user@.service.d $USER_UNITS $USER_UNITS/podman-restart.service.d
-$USER_UNITS/podman.service.d ${LINK%/*}"
+${PODMAN_DROP_IN%/*} ${GENERATOR%/*} ${LINK%/*}"
 
 # A power cut or an outage deserves another boot, but an updater that takes the device down must not do so forever.
 TRIES_MAX=3
@@ -106,6 +111,20 @@ choose() {
 # A hard link takes no space, and outlives the package: dpkg replaces files by renaming.
 stage_program() { ln "$1" "$(staged "$2")" 2>/dev/null || cp "$1" "$(staged "$2")"; }
 
+# The files that try_podman tests.
+stage_podman_files() {
+  cp "$PACKAGE/podman-service.conf" "$(staged "$PODMAN_DROP_IN")"
+  cp "$PACKAGE/health-check.sh" "$(staged "$LIBRARY/health-check.sh")"
+  cp "$PACKAGE/user-generator.sh" "$(staged "$GENERATOR")"
+  chmod 755 "$(staged "$GENERATOR")"
+}
+
+unstage_podman_files() {
+  for file in "$PODMAN_DROP_IN" "$LIBRARY/health-check.sh" "$GENERATOR"; do rm "$(staged "$file")"; done
+  # shellcheck disable=SC2086 # a list of words
+  sync --file-system $DESTINATIONS
+}
+
 stage() {
   for folder in "$PACKAGE" "$RUNTIME"; do
     [ ! -d "$folder" ] || (cd "$folder" && sha256sum --check --quiet SHA256SUMS) || fail "files in $folder are damaged"
@@ -139,12 +158,54 @@ stage() {
   cp "$PACKAGE/fleet-containers-start.service" "$(staged "$USER_UNITS/fleet-containers-start.service")"
   cp "$PACKAGE/fleet-containers-cleanup.service" "$(staged "$USER_UNITS/fleet-containers-cleanup.service")"
   cp "$PACKAGE/podman-restart.conf" "$(staged "$USER_UNITS/podman-restart.service.d/harmony-fleet.conf")"
-  cp "$PACKAGE/podman-service.conf" "$(staged "$USER_UNITS/podman.service.d/harmony-fleet.conf")"
+  stage_podman_files
   # shellcheck disable=SC2086 # a list of words
   sync --file-system $DESTINATIONS
 }
 
 ask_candidate() { bounded env FLEET_DENO="$deno" "$candidate" "$@" >"$RUN/output" 2>&1; }
+
+user_folder() { echo "/run/user/$(id -u "$ACCOUNT")"; }
+as_agent() {
+  bounded setpriv --reuid "$ACCOUNT" --regid "$ACCOUNT" --init-groups --reset-env env XDG_RUNTIME_DIR="$(user_folder)" "$@"
+}
+
+# Whether the agent's user has Podman's socket. This waits for that user's service manager, which starts at boot too.
+has_podman() {
+  [ -e "/var/lib/systemd/linger/$ACCOUNT" ] && bounded systemctl start "user@$(id -u "$ACCOUNT").service" &&
+    as_agent systemctl --user is-enabled --quiet podman.socket
+}
+
+# Starts Podman's service anew from the present files, and asks it for its version. Containers keep running.
+restart_podman() {
+  # This unit can restore the log level only while the generator's files are loaded.
+  as_agent systemctl --user stop fleet-log-level.service 2>/dev/null || :
+  as_agent systemctl --user daemon-reload || return
+  as_agent systemctl --user reset-failed || :
+  as_agent systemctl --user restart podman.service || return
+  as_agent podman --remote --url "unix://$(user_folder)/podman/podman.sock" version >/dev/null
+}
+
+# Puts Podman's new files on trial. The agent has not started yet, so the restart interrupts none of its requests.
+try_podman() {
+  has_podman || return 0
+  blame 'Podman does not answer with its files; see journalctl _SYSTEMD_USER_UNIT=podman.service'
+  mkdir -p "${TRIAL_GENERATOR%/*}"
+  # A generator's second argument is a folder that takes precedence over /etc.
+  cat >"$TRIAL_GENERATOR" <<END
+#!/bin/sh
+[ "\$(id -un)" = $ACCOUNT ] || exit 0
+install -D -m 644 -t "\$2/podman.service.d" $(staged "$PODMAN_DROP_IN")
+FLEET_LIBRARY=$LIBRARY/$NEXT exec $(staged "$GENERATOR") "\$@"
+END
+  chmod 755 "$TRIAL_GENERATOR"
+  if restart_podman; then return 0; fi
+  rm "$TRIAL_GENERATOR"
+  if restart_podman; then exit 1; fi
+  # A device that runs no containers may have a broken Podman for years, and must still get new updaters.
+  echo 'keeping the earlier files for Podman, which does not answer with those either'
+  unstage_podman_files
+}
 
 # The candidate might write a journal or ledger that its predecessor cannot read.
 save_records() {
@@ -245,6 +306,8 @@ drop_records() {
 settle() {
   if [ -e "$STATE/passed" ]; then
     switch_over && systemctl daemon-reload || return
+    rm -f "$TRIAL_GENERATOR"
+    ! has_podman || as_agent systemctl --user daemon-reload || :
     # The unit may be new, and must be active to act at the next shutdown.
     systemctl start --no-block "$CONTAINERS_STOP" || :
   else
@@ -263,6 +326,7 @@ try() {
   choose
   stage
   ask_candidate check || fail "its check exited with $?: $(tail -n 1 "$RUN/output" | cut -c 1-200)"
+  try_podman
   save_records
   begin_trial
   watch_trial
@@ -289,6 +353,10 @@ finish() {
   # The agent too, since each of its restarts would start the updater.
   # shellcheck disable=SC2086 # a list of words
   [ -z "$on_trial" ] || systemctl stop $on_trial
+  if [ -e "$TRIAL_GENERATOR" ]; then
+    rm "$TRIAL_GENERATOR"
+    restart_podman
+  fi
   settle
   report "$(cat "$RUN/problem")"
   remember problem "$(cat "$RUN/problem")"

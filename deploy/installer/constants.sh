@@ -39,7 +39,8 @@ PROXY_PODMAN=/etc/systemd/user/podman.service.d/harmony-fleet-proxy.conf
 # The fleet's apt repository. While APT_SOURCE exists, a system upgrade installs $PACKAGE from it.
 APT_SOURCE=/etc/apt/sources.list.d/harmony-fleet.sources
 APT_KEY=/etc/apt/keyrings/harmony-fleet.asc
-# What starts containers at boot and stops them at shutdown, as NAME-IN-RELEASE:PATH. Each file needs only those before it.
+USER_GENERATOR=/etc/systemd/user-generators/harmony-fleet
+# What starts, checks and stops containers, as NAME-IN-RELEASE:PATH. Each file needs only those before it.
 CONTAINERS_STOP=fleet-containers-stop.service
 CONTAINER_UNITS="stop-containers.sh:$LIBRARY/stop-containers.sh
 $CONTAINERS_STOP:$UNITS/$CONTAINERS_STOP
@@ -47,7 +48,9 @@ user-manager.conf:$UNITS/user@.service.d/harmony-fleet.conf
 fleet-containers-start.service:/etc/systemd/user/fleet-containers-start.service
 fleet-containers-cleanup.service:/etc/systemd/user/fleet-containers-cleanup.service
 podman-restart.conf:/etc/systemd/user/podman-restart.service.d/harmony-fleet.conf
-podman-service.conf:/etc/systemd/user/podman.service.d/harmony-fleet.conf"
+podman-service.conf:/etc/systemd/user/podman.service.d/harmony-fleet.conf
+health-check.sh:$LIBRARY/health-check.sh
+user-generator.sh:$USER_GENERATOR"
 # A release lists this file if its compiled programs are laid out for pages larger than 4 KiB.
 LARGE_PAGES=bin/aarch64/LARGE-PAGES
 

@@ -191,11 +191,13 @@ linger_by_hand() {
   systemctl start "user@$(id -u "$ACCOUNT").service" || warn "cannot start the user manager of $ACCOUNT"
 }
 
+# Runs systemctl for the agent's user. It avoids systemctl --user -M, which needs systemd 248.
+user_systemctl() { as_agent --setenv=XDG_RUNTIME_DIR="/run/user/$(id -u "$ACCOUNT")" -- systemctl --user "$@"; }
+
 # Retries, because the user manager takes a moment to start after lingering is enabled.
 enable_for_podman() {
   podman_tries=0
-  # Avoids systemctl --user -M, which needs systemd 248.
-  until as_agent --setenv=XDG_RUNTIME_DIR="/run/user/$(id -u "$ACCOUNT")" -- systemctl --user enable "$@"; do
+  until user_systemctl enable "$@"; do
     podman_tries=$((podman_tries + 1))
     [ "$podman_tries" -lt 10 ] || return 1
     sleep 1

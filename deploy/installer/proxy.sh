@@ -89,7 +89,7 @@ share_proxy() {
 # Podman's service exits after seconds without a request, so it needs no restart for new settings.
 reload_podman() {
   [ "$dry" = no ] && marked podman || return 0
-  as_agent --setenv=XDG_RUNTIME_DIR="/run/user/$(id -u "$ACCOUNT")" -- systemctl --user daemon-reload || :
+  user_systemctl daemon-reload || :
   unmark podman
 }
 

@@ -17,6 +17,7 @@ uninstall() {
   remove_devices
   remove_lowest_port
   unshare_proxy
+  [ "$live" = no ] || reload_podman
   remove_apt_source
   [ "$live" = no ] || [ "$dry" = yes ] || systemctl daemon-reload
   remove "$AGENT_LINK"

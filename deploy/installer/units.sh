@@ -7,17 +7,24 @@ put_container_units() {
     # An earlier release has none.
     in_release "$container_source" || continue
     put_parent "${container_path%/*}"
-    put_release "$container_source" "$container_path" 644 'reload podman'
+    container_mode=644
+    [ "$container_path" != "$USER_GENERATOR" ] || container_mode=755
+    put_release "$container_source" "$container_path" "$container_mode" 'reload podman'
   done
 }
 
 # The containers keep running, and Podman's own unit starts them at the next boot.
 remove_container_units() {
   [ "$live" = no ] || [ "$dry" = yes ] || is_stopped "$CONTAINERS_STOP" || systemctl stop "$CONTAINERS_STOP" || :
+  if [ "$live/$dry" = yes/no ] && [ -f "$root$USER_GENERATOR" ] && [ -d "$root$STATE" ]; then
+    user_systemctl stop fleet-log-level.service || :
+    # The user's service manager keeps the generated files until it is reloaded.
+    mark podman
+  fi
   for container_unit in $CONTAINER_UNITS; do
     container_path=${container_unit#*:}
     remove "$container_path"
-    case $dry/${container_path%/*} in no/*.d) rmdir -- "$root${container_path%/*}" 2>/dev/null || : ;; esac
+    case $dry/${container_path%/*} in no/*.d | no/*-generators) rmdir -- "$root${container_path%/*}" 2>/dev/null || : ;; esac
   done
 }
 

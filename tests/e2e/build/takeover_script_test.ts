@@ -11,7 +11,7 @@ const BOOT = `
 program() { printf '#!/bin/sh\\n%s\\n' "$2" >"$1"; chmod +x "$1"; }
 package=usr/lib/harmony-fleet-updater
 mkdir -p bin $package/script usr/lib/harmony-fleet usr/local/sbin etc/systemd/system run/fleet-updater-takeover
-sed -E "s#([= >])/(usr|etc|run|var)/#\\1$PWD/\\2/#g" "$DEPLOY/debian/takeover.sh" >takeover.sh
+sed -E "s#([= >\\"])/(usr|etc|run|var)/#\\1$PWD/\\2/#g" "$DEPLOY/debian/takeover.sh" >takeover.sh
 for to in $package etc/systemd/system; do cp "$DEPLOY"/systemd/fleet-agent.service "$DEPLOY"/systemd/fleet-updater.service $to; done
 cp "$DEPLOY"/containers/* $package
 program usr/lib/harmony-fleet/fleet-updater-v1.0.0 'exit 64'
@@ -20,17 +20,22 @@ echo '{"updaterVersion":"1.1.0","capabilities":["AptFullUpgradeV1"]}' >state
 program $package/script/fleet-updater 'cat state'
 (cd $package; echo 1.1.0 >VERSION; sha256sum VERSION >SHA256SUMS)
 program bin/sync :
+install -D /dev/null var/lib/systemd/linger/fleet-agent
+program bin/id 'echo 999'
+program bin/setpriv 'while [ "$1" != env ]; do shift; done; exec "$@"'
+program bin/podman 'systemctl ask-podman'
 program bin/dpkg-query 'echo Status: install ok installed'
 program bin/systemd-notify 'touch ready'
 program bin/systemctl 'case $* in '"$FAULT"'
   *ActiveState*) [ -e ready ] && echo active || echo inactive ;;
   *Job*) [ -e ready ] || echo 1 ;;
+  "--user daemon-reload") ls run/systemd/user-generators/* etc/systemd/user-generators/* >loaded || : ;;
   *NRestarts*) echo 0 ;;
 esac'
 for step in try finish; do PATH=$PWD/bin:$PATH SOAK_SECONDS=0 sh takeover.sh $step >>log 2>&1 || :; done
 readlink usr/local/sbin/fleet-updater | sed 's/.*-v//'
 cat run/harmony-fleet/package-problem 2>/dev/null || :
-find etc usr/lib/harmony-fleet -type f | grep -E 'containers|[.]conf$' | sort`;
+find etc run usr/lib/harmony-fleet -type f | grep -E 'containers|generators|health|[.]conf$' | sort`;
 
 /** Returns the selected version, any problem, and the files in service that start and stop containers. `fault` is a `case` branch over the arguments of systemctl. `afterwards` is a command whose output comes last. */
 function boot(fault = "", afterwards = ""): string {
@@ -48,10 +53,12 @@ Deno.test(`a sound package takes over${skipped}`, { ignore }, () => {
     "1.1.0",
     "etc/systemd/system/fleet-containers-stop.service",
     "etc/systemd/system/user@.service.d/harmony-fleet.conf",
+    "etc/systemd/user-generators/harmony-fleet",
     "etc/systemd/user/fleet-containers-cleanup.service",
     "etc/systemd/user/fleet-containers-start.service",
     "etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
     "etc/systemd/user/podman.service.d/harmony-fleet.conf",
+    "usr/lib/harmony-fleet/health-check.sh",
     "usr/lib/harmony-fleet/stop-containers.sh",
   ]);
 });
@@ -62,6 +69,25 @@ Deno.test(`an updater that the unchanged agent cannot use does not take over${sk
 
 Deno.test(`a unit that systemd could not queue at the next boot does not take over${skipped}`, { ignore }, () => {
   assertMatch(boot("start*updater*) exit 5 ;;"), /^1\.0\.0\n.*fleet-updater.service did not start/);
+});
+
+Deno.test(`the user's manager ends up with the new generator only after a takeover${skipped}`, { ignore }, () => {
+  assertMatch(boot("", "stat -c '%a %n' $(cat loaded)"), /\.sh\n755 etc\/systemd\/user-generators\/harmony-fleet$/);
+  assertMatch(boot("start*updater*) exit 5 ;;", "wc -l <loaded"), /\n0$/);
+});
+
+Deno.test(`a package with which Podman does not start or answer does not take over${skipped}`, { ignore }, () => {
+  for (const request of ["*restart?podman*", "ask-podman"]) {
+    assertMatch(boot(`${request}) test ! -s loaded ;;`, "wc -l <loaded"), /^1\.0\.0\n.*Podman does not answer.*\n0$/);
+  }
+});
+
+Deno.test(`a Podman that was broken before keeps its files, and the updater takes over${skipped}`, { ignore }, () => {
+  assertMatch(boot("ask-podman) exit 125 ;;"), /^1\.1\.0\n(?!.*(?:generators|health|podman\.service))/s);
+});
+
+Deno.test(`a device without Podman gets all files untested${skipped}`, { ignore }, () => {
+  assertEquals(boot("*podman*) exit 1 ;;"), boot());
 });
 
 Deno.test(`only root can open the takeover's lock, while its other files stay readable${skipped}`, { ignore }, () => {

@@ -46,6 +46,7 @@ for (const shell of await shells()) {
         "/usr/lib/harmony-fleet": "755",
         [AGENT]: "755",
         [UPDATER]: "755",
+        "/usr/lib/harmony-fleet/health-check.sh": "644",
         "/usr/lib/harmony-fleet/stop-containers.sh": "644",
         "/usr/local/bin/fleet-agent": "->",
         "/usr/local/sbin/fleet-updater": "->",
@@ -258,19 +259,24 @@ Deno.test("install.sh adds the units for containers to a device without them, an
     await Deno.remove(`${earlier}/containers`, { recursive: true });
     await world.sign(earlier);
     const units = async () =>
-      Object.keys(await world.tree()).filter((path) => /containers(?:-\w+)?\.s|service\.d\//.test(path)).sort();
+      Object.keys(await world.tree()).filter((path) =>
+        /containers(?:-\w+)?\.s|service\.d\/|generators\/|health/.test(path)
+      ).sort();
     assertEquals([(await world.live(firstInstall(world, earlier))).err, await units()], ["", []]);
 
     assertEquals((await world.live(["--from", release])).err, "");
     assertEquals(await units(), [
       "/etc/systemd/system/fleet-containers-stop.service",
       "/etc/systemd/system/user@.service.d/harmony-fleet.conf",
+      "/etc/systemd/user-generators/harmony-fleet",
       "/etc/systemd/user/fleet-containers-cleanup.service",
       "/etc/systemd/user/fleet-containers-start.service",
       "/etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
       "/etc/systemd/user/podman.service.d/harmony-fleet.conf",
+      "/usr/lib/harmony-fleet/health-check.sh",
       "/usr/lib/harmony-fleet/stop-containers.sh",
     ]);
+    assertMatch((await world.tree())["/etc/systemd/user-generators/harmony-fleet"] ?? "", /^755 /);
     assert((await world.orders()).includes("systemctl start fleet-containers-stop.service"));
     assertEquals([(await world.live(["--uninstall"])).code, await units()], [0, []]);
   }));
