@@ -74,6 +74,7 @@ export const OMISSIONS: readonly Omission[] = [
     paths: [
       "tests/integration/apt/settings_package_test.ts",
       "tests/integration/updater/fleet_packages_test.ts",
+      "tests/integration/updater/holding_back_test.ts",
       "tests/integration/updater/settings_run_test.ts",
     ],
   },

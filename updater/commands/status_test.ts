@@ -103,3 +103,19 @@ Deno.test("renderState() names a link and a disk that block upgrades", () => {
   );
   assertEquals(lines.slice(2, 4), ["link       it selects nothing", "journal    it is read-only"]);
 });
+
+Deno.test("renderState() shows the trial's obstacle, and every undone version that it is given", () => {
+  const obstacle = { reason: "TooLittleSpace", detail: "/ is full" };
+  const undone = { verdict: "rejected" as const, cause: "the agent was not ready", count: 2, packages: ["a=1"] };
+  const state = { ...IDLE, upgradeTrial: { obstacle, undone } };
+  assertEquals(renderState({ ...IDLE, upgradeTrial: {} }).split("\n").slice(2), ["trial      on"]);
+  assertEquals(renderState(state).split("\n").slice(2), [
+    "trial      on, but not used (TooLittleSpace): / is full",
+    "undone     2 rejected, because the agent was not ready",
+    "  a=1",
+    "  and 1 more, which only root can list",
+  ]);
+  const rejected = { version: "1", standing: "rejected", isWanted: true, isInstalled: false } as const;
+  const versions = ["a", "b"].map((name) => ({ name, ...rejected }));
+  assertEquals(renderState(state, undefined, versions).split("\n").slice(4), ["  a=1 (rejected)", "  b=1 (rejected)"]);
+});

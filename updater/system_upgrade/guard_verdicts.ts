@@ -26,7 +26,6 @@ import { judgeSettings } from "./settings_result.ts";
 import type { TrialVerdicts } from "./trial_port.ts";
 import {
   combineResults,
-  dependsOnTrial,
   TRIAL_FAILURES,
   type TrialFailure,
   type TrialResult,
@@ -135,9 +134,8 @@ export class GuardVerdicts {
   }
 
   #judge(run: LedgerRun, isOverdue: boolean): TrialResult {
-    if (!dependsOnTrial(run)) return { kind: "unchanged" };
     const settings = judgeSettings(run, this.#record, isOverdue);
-    const packages = this.#options.trial?.judge(run.attempt.attemptId, isOverdue);
+    const packages = this.#options.trial?.judge(run, isOverdue);
     return packages === undefined ? settings : combineResults(settings, packages);
   }
 

@@ -6,7 +6,7 @@
 import { bounded } from "../../contracts/core/formats.ts";
 import type { LedgerRun } from "../../contracts/updater/ledger.ts";
 import type { GuardRecord } from "./guard_record.ts";
-import { failedResult, type TrialResult } from "./trial_result.ts";
+import { failedResult, hasDoneAllSteps, type TrialResult } from "./trial_result.ts";
 
 /** Says why a version of the settings is not installed, as the error of `SettingsNotInstalled`. */
 export function notInstalledText(version: string, cause: string): string {
@@ -21,6 +21,8 @@ export function notInstalledText(version: string, cause: string): string {
  * @param isOverdue Whether the guard has taken so long that the upgrade must end without its verdict
  */
 export function judgeSettings(run: LedgerRun, record: GuardRecord | null, isOverdue: boolean): TrialResult {
+  // An upgrade that is still running has no result yet, and one that broke off has a better reason.
+  if (!hasDoneAllSteps(run)) return { kind: "unchanged" };
   if (record?.verdict === "installed" || record?.verdict === "pending") {
     if (!isOverdue) return { kind: "waiting", detail: `settings ${record.version} are on trial` };
     return failedResult(

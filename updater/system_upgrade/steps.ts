@@ -177,7 +177,8 @@ async function download(
 ): Promise<SystemEvent> {
   const result = await packages.download(signal, scope);
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
-  await trial?.noteDownloadEnd(signal);
+  // A download can take hours, and others' edits of `/etc` meanwhile must not count as the upgrade's.
+  await trial?.extend(signal);
   return { kind: "PackagesDownloaded", fallback: await fallback.activate(signal) };
 }
 

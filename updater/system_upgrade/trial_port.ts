@@ -4,6 +4,7 @@
  * @module
  */
 import type { TrialObstacleReason, UpgradeTrial } from "../../contracts/devices/upgrade_trial.ts";
+import type { LedgerRun } from "../../contracts/updater/ledger.ts";
 import type { TrialResult } from "./trial_result.ts";
 import type { PackageVersion } from "./upgrade_plan.ts";
 
@@ -42,8 +43,8 @@ export interface TrialSteps {
   isSystemKept(): Promise<boolean>;
   /** Keeps the system if the task has a trial. If the guard cannot, the task has no trial afterwards. */
   keep(signal: AbortSignal): Promise<void>;
-  /** Tells the guard that dpkg is about to run, so that edits of `/etc` during the download are never undone. */
-  noteDownloadEnd(signal: AbortSignal): Promise<void>;
+  /** If a system is kept, tells the guard that dpkg is about to run. That holds even if the trial is off by now. */
+  extend(signal: AbortSignal): Promise<void>;
   /** Drops any kept system, and lets the task go on without a trial. */
   giveUp(obstacle: Obstacle, signal: AbortSignal): Promise<void>;
   /** Tells the guard that the task will not run apt again. */
@@ -67,8 +68,8 @@ export interface TrialVerdicts {
   readonly report: UpgradeTrial | undefined;
   /** Reads the guard's record, and stores a new verdict. */
   refresh(): Promise<void>;
-  /** Judges the latest task, once all its steps have gone well. */
-  judge(attemptId: string, isOverdue: boolean): TrialResult;
+  /** Judges the latest task. */
+  judge(run: LedgerRun, isOverdue: boolean): TrialResult;
   /** Notes that the latest task has ended without the guard's verdict. */
   noteOverdue(): Promise<void>;
 }

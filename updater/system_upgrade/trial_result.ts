@@ -38,11 +38,8 @@ export function failedResult(reason: TrialFailure["reason"], error: string): Tri
   return { kind: "failed", reason, error: bounded(error) };
 }
 
-/**
- * Whether a trial decides an upgrade's result. An upgrade that is still running has no result yet, and one that broke
- * off has a better reason.
- */
-export function dependsOnTrial(run: LedgerRun): boolean {
+/** Whether an upgrade has ended, and none of its steps has failed. */
+export function hasDoneAllSteps(run: LedgerRun): boolean {
   return run.phase === "succeeded" || hasOnlySkippedSources(statusOfRun(run));
 }
 
@@ -69,6 +66,7 @@ export function withTrialResult(status: SystemUpgradeStatus, result: TrialResult
         reason: undefined,
         failureClass: undefined,
         error: undefined,
+        failedCommand: undefined,
         completedAt: undefined,
       });
     case "failed": {

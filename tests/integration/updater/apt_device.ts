@@ -1,6 +1,7 @@
 /**
  * A subscribed device in a temporary folder, on which the updater's real system upgrade runs the real apt and dpkg. Its
- * units run as plain commands, and its reboot starts a new updater. The guard is only a record and a script.
+ * units run as plain commands, and its reboot starts a new updater. The settings' guard is only a record and a script,
+ * and the upgrade's guard keeps only dpkg's status file.
  *
  * @module
  */
@@ -15,21 +16,26 @@ import { silentLogger } from "../../../lib/log.ts";
 import { Mutex } from "../../../lib/mutex.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 import { NO_FALLBACK, runUid, sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";
+import { FakeUpgradeGuard, type SystemCopy, type TrialEnd } from "../../../testing/updater/fake_upgrade_guard.ts";
 import { fastClock } from "../../../testing/updater/simulated_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import type { SystemTool } from "../../../updater/services/systemd/system_tool.ts";
 import { commandName } from "../../../updater/system_upgrade/apt/apt_commands.ts";
 import { AptPackageManager } from "../../../updater/system_upgrade/apt/apt_package_manager.ts";
+import { installedCommand, parseInstalled } from "../../../updater/system_upgrade/apt/snapshot.ts";
 import type { StepContext } from "../../../updater/system_upgrade/step_context.ts";
 import { packageGuard } from "../../../updater/system_upgrade/package_guard.ts";
 import type { CommandWords, UnitCommandRun } from "../../../updater/system_upgrade/ports.ts";
 import { openSystemUpgrades, type SystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
+import { PackageTrial } from "../../../updater/system_upgrade/trial/package_trial.ts";
 import { runIn } from "./temporary_apt.ts";
 
 export const SETTINGS = "harmony-fleet-settings";
 const TASK_TIMEOUT_MS = 120_000;
 
 interface PackageContent {
+  /** Default `all` */
+  readonly architecture?: string;
   /** Further lines of the control file. */
   readonly fields?: string;
   /** The text of each file, by its path without the first slash. A path in `DEBIAN/` is a maintainer script. */
@@ -45,6 +51,8 @@ export class AptDevice implements AsyncDisposable {
   reboots = 0;
   /** The verdict that the guard reaches in a trial. */
   trialVerdict: "accepted" | "undecided" | "rejected" = "accepted";
+  readonly upgradeGuard: FakeUpgradeGuard = new FakeUpgradeGuard(() => this.#copySystem());
+  packageTrialEnd: TrialEnd = "passes";
   updater!: SystemUpgrades;
   #journal = "";
   #isRebooting = false;
@@ -53,6 +61,7 @@ export class AptDevice implements AsyncDisposable {
   /** Creates a device that has version 1 of these packages. */
   static async create(packages: Readonly<Record<string, PackageContent>>): Promise<AptDevice> {
     const device = new AptDevice();
+    device.upgradeGuard.isOn = false;
     await device.#writeSystem();
     for (const [name, content] of Object.entries(packages)) await device.publish(name, "1", content);
     await device.run("apt-get", "update");
@@ -104,16 +113,16 @@ export class AptDevice implements AsyncDisposable {
   }
 
   async publish(name: string, version: string, content: PackageContent = {}): Promise<void> {
-    const { fields, files, repository = name === SETTINGS ? "fleet" : "debian" } = content;
+    const { architecture = "all", fields, files, repository = name === SETTINGS ? "fleet" : "debian" } = content;
     const lines = [
       `Package: ${name}`,
       `Version: ${version}`,
-      "Architecture: all",
+      `Architecture: ${architecture}`,
       "Maintainer: none",
       "Description: none",
     ];
     const control = `${[...lines, ...fields === undefined ? [] : [fields]].join("\n")}\n`;
-    const fileName = `${name}_${version}_all.deb`;
+    const fileName = `${name}_${version}_${architecture}.deb`;
     const [tree, archive] = [`${this.root}/build/${fileName}`, `${this.root}/${repository}/${fileName}`];
     await this.write({ ...files, "DEBIAN/control": control }, tree);
     await Deno.mkdir(dirname(archive), { recursive: true });
@@ -172,7 +181,15 @@ export class AptDevice implements AsyncDisposable {
     this.#isRebooting = false;
     const record = await Deno.readTextFile(`${this.root}/guard/record`).catch(() => null);
     if (record !== null) await this.write({ "guard/record": record.replace("=installed", `=${this.trialVerdict}`) });
+    await this.upgradeGuard.endTrial(this.packageTrialEnd);
     await this.#startUpdater();
+  }
+
+  async #copySystem(): Promise<SystemCopy> {
+    const path = `${this.root}/var/lib/dpkg/status`;
+    const status = await Deno.readFile(path);
+    const versions = parseInstalled(await this.run(...installedCommand()));
+    return { versions, restore: () => Deno.writeFileSync(path, status) };
   }
 
   async #startUpdater(): Promise<void> {
@@ -186,19 +203,22 @@ export class AptDevice implements AsyncDisposable {
       agentSide: () => ({ active: false, quarantined: false }),
       onFatal: (error) => assert(false, String(error)),
       boot: { bootId: `boot-${this.reboots}`, kernel: "6.1" },
-      context: this.#steps(),
+      context: await this.#steps(),
     });
   }
 
-  #steps(): StepContext {
+  async #steps(): Promise<StepContext> {
     const { root } = this;
     const command = (words: CommandWords) => this.#command(words);
     const stat = (path: string) => osFileSystem.stat(path.startsWith(root) ? path : `${root}${path}`);
     const fs = new Proxy(osFileSystem, { get: (real, name) => name === "stat" ? stat : Reflect.get(real, name) });
     const options = { fs, log: silentLogger, command };
     const unitOptions = { paths: managedPaths(root), clock: fastClock(), tool: this.#tool };
+    const packages = new AptPackageManager({ ...options, ...unitOptions, snapshots: `${root}/snapshots` });
+    const trialOptions = { paths: unitOptions.paths, guard: this.upgradeGuard, versions: packages.versions };
     return {
-      packages: new AptPackageManager({ ...options, ...unitOptions, snapshots: `${root}/snapshots` }),
+      packages,
+      trial: await PackageTrial.open({ ...options, ...trialOptions }),
       settings: packageGuard({ ...options, folder: `${root}/guard`, dpkgStatus: `${root}/var/lib/dpkg/status` }),
       fallback: NO_FALLBACK,
       host: {

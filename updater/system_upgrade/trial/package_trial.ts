@@ -5,6 +5,7 @@
  */
 import { defined } from "../../../contracts/core/defined.ts";
 import type { UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
+import type { LedgerRun } from "../../../contracts/updater/ledger.ts";
 import { Mutex } from "../../../lib/mutex.ts";
 import type { PackageVersions } from "../ports.ts";
 import type { AptChoice, Obstacle, PlanDifference, TrialSteps, TrialVerdicts } from "../trial_port.ts";
@@ -66,8 +67,8 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
     });
   }
 
-  judge(attemptId: string, isOverdue: boolean): TrialResult {
-    return judgePackages(this.#store.history, this.#record, { attemptId, isOverdue });
+  judge(run: LedgerRun, isOverdue: boolean): TrialResult {
+    return judgePackages(run, this.#store.history, this.#record, isOverdue);
   }
 
   async noteOverdue(): Promise<void> {
@@ -93,7 +94,7 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
 
   async keep(signal: AbortSignal): Promise<void> {
     const { task } = this.#store.history;
-    if (task?.trial !== "on") return;
+    if (task?.trial !== "on") return await this.extend(signal);
     // The guard overwrites its last verdict, so that must be on disk first.
     await this.flush();
     const failure = await this.#options.guard.keep(task.attemptId, signal);
@@ -107,9 +108,9 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
     await this.giveUp(record?.obstacle ?? { reason: "GuardFailed", detail }, signal);
   }
 
-  async noteDownloadEnd(signal: AbortSignal): Promise<void> {
+  async extend(signal: AbortSignal): Promise<void> {
     const { task } = this.#store.history;
-    if (task?.trial === "on" && await this.isSystemKept()) await this.#options.guard.keep(task.attemptId, signal);
+    if (task !== undefined && await this.isSystemKept()) await this.#options.guard.keep(task.attemptId, signal);
   }
 
   async giveUp({ reason, detail }: Obstacle, signal: AbortSignal): Promise<void> {

@@ -8,8 +8,9 @@ import { defined } from "../../../contracts/core/defined.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
 import { PACKAGES_NAMED_MAX, SHORT_TEXT_MAX_CHARS } from "../../../contracts/core/limits.ts";
 import type { UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
+import type { LedgerRun } from "../../../contracts/updater/ledger.ts";
 import type { AptChoice, Obstacle, PlanDifference } from "../trial_port.ts";
-import { failedResult, type TrialResult } from "../trial_result.ts";
+import { failedResult, hasDoneAllSteps, type TrialResult } from "../trial_result.ts";
 import { isAmong, type PackageVersion, shortList, versionText, without } from "../upgrade_plan.ts";
 import { afterChoice, afterRollback, isRejected, lackingVersions, type UndoneVersion } from "./undone_versions.ts";
 import { isKept, type UpgradeRecord } from "./upgrade_guard.ts";
@@ -69,7 +70,15 @@ export function withVerdict(history: TrialHistory, record: UpgradeRecord | null)
   const versions = afterRollback(history.versions, { brought, isSuspect, substitutes: task.substitutes });
   const hasRejected = isSuspect && versions.filter(isRejected).some(isAmong(brought));
   const rejectionCause = hasRejected ? cause : history.rejectionCause;
-  return defined({ ...history, task, judgedTask, versions, cause, rejectionCause });
+  return defined({
+    ...history,
+    task,
+    judgedTask,
+    versions,
+    cause,
+    rejectionCause,
+    obstacle: obstacle ?? history.obstacle,
+  });
 }
 
 /**
@@ -88,17 +97,30 @@ export function withChoice(history: TrialHistory, choice: AptChoice): TrialHisto
  * the next task, which would send those versions to all other devices.
  */
 export function judgePackages(
+  run: LedgerRun,
   history: TrialHistory,
   record: UpgradeRecord | null,
-  { attemptId, isOverdue }: { readonly attemptId: string; readonly isOverdue: boolean },
+  isOverdue: boolean,
 ): TrialResult {
+  const isComplete = hasDoneAllSteps(run);
+  // A task that has failed without a reboot reports that at once, because its trial may be weeks away.
+  if (!isComplete && run.summary.bootIdAfter === undefined) return { kind: "unchanged" };
   if (isKept(record)) {
     if (!isOverdue) return { kind: "waiting", detail: "the upgraded packages are on trial" };
     return failedResult("PackagesUndecided", "the packages got no verdict from fleet-upgrade-trial.service");
   }
-  const { obstacle, rejectionCause = UNKNOWN_CAUSE, task } = history;
-  if (task?.attemptId !== attemptId) return { kind: "unchanged" };
+  const { task } = history;
+  if (task?.attemptId !== run.attempt.attemptId) return { kind: "unchanged" };
   if (task.outcome === "undone") return judgeRollback(history, task, record?.brought ?? []);
+  if (!isComplete) return { kind: "unchanged" };
+  // An obstacle that the task did not meet itself has stopped a rollback.
+  if (record?.task === task.attemptId && record.obstacle !== undefined && task.trial !== "obstructed") {
+    return failedResult("PackagesUndecided", `the upgrade failed its trial, and was not undone: ${record.cause}`);
+  }
+  return judgeHoldingBack(history, task);
+}
+
+function judgeHoldingBack({ obstacle, rejectionCause = UNKNOWN_CAUSE }: TrialHistory, task: TrialTask): TrialResult {
   if (task.heldBack.length === 0) return { kind: "unchanged" };
   if (task.trial === "obstructed" && obstacle !== undefined) {
     const problem = `undone packages are held back without a trial (${obstacle.reason}: ${obstacle.detail})`;

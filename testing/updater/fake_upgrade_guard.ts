@@ -1,0 +1,100 @@
+/**
+ * An upgrade guard in memory, whose verdicts a test chooses.
+ *
+ * @module
+ */
+import { SETTINGS_PACKAGE } from "../../contracts/devices/settings.ts";
+import type { TrialObstacleReason } from "../../contracts/devices/upgrade_trial.ts";
+import {
+  parseUpgradeRecord,
+  type UpgradeGuard,
+  type UpgradeRecord,
+} from "../../updater/system_upgrade/trial/upgrade_guard.ts";
+import { type PackageVersion, without } from "../../updater/system_upgrade/upgrade_plan.ts";
+
+/** The packages of a system at one time, and the way back to them. */
+export interface SystemCopy {
+  readonly versions: readonly PackageVersion[];
+  restore(): void;
+}
+
+/** How a trial ends. In an `outage`, the old system fails the check too. With `stuck`, it cannot return. */
+export type TrialEnd = "passes" | "fails" | "outage" | "stuck";
+
+export class FakeUpgradeGuard implements UpgradeGuard {
+  isOn = true;
+  /** What prevents keeping the system. With `GuardFailed`, the guard fails before it writes its record. */
+  obstacle: TrialObstacleReason | undefined;
+  record: UpgradeRecord | null = null;
+  kept: SystemCopy | undefined;
+  /** Whether the guard expects dpkg to run: after `keep`, and before `finish`. */
+  isUpgrading = false;
+  readonly #copySystem: () => Promise<SystemCopy>;
+
+  constructor(copySystem: () => Promise<SystemCopy>) {
+    this.#copySystem = copySystem;
+  }
+
+  isTurnedOn(): Promise<boolean> {
+    return Promise.resolve(this.isOn);
+  }
+
+  read(): Promise<UpgradeRecord | null> {
+    return Promise.resolve(this.record);
+  }
+
+  async keep(attemptId: string): Promise<string | undefined> {
+    if (this.obstacle === "GuardFailed") return "perl: not found";
+    if (this.obstacle === undefined) this.kept ??= await this.#copySystem();
+    this.isUpgrading = this.kept !== undefined;
+    const fields = this.kept
+      ? "verdict=installed"
+      : `verdict=accepted\nobstacle=${this.obstacle}\ncause=a test says so`;
+    this.record = this.#recordWith(fields, attemptId);
+    return undefined;
+  }
+
+  async finish(): Promise<void> {
+    if (!this.isUpgrading) return;
+    this.isUpgrading = false;
+    const brought = await this.#brought();
+    if (brought.every(({ name }) => name === SETTINGS_PACKAGE)) await this.drop();
+  }
+
+  drop(): Promise<void> {
+    if (this.kept) this.#end(this.#recordWith("verdict=accepted"));
+    return Promise.resolve();
+  }
+
+  /** Begins the trial of a kept system, as a boot does. */
+  beginTrial(): void {
+    if (this.kept) this.record = this.#recordWith("verdict=pending");
+  }
+
+  async endTrial(end: TrialEnd): Promise<void> {
+    if (this.kept === undefined) return;
+    if (end === "passes") return await this.drop();
+    if (end === "stuck") {
+      return this.#end(this.#recordWith("verdict=accepted\nobstacle=GuardFailed\ncause=/boot is full"));
+    }
+    const brought = await this.#brought();
+    this.kept.restore();
+    const fields = end === "fails" ? "is_suspect=yes\ncause=the network was down" : "cause=NATS was down";
+    this.#end({ ...this.#recordWith(`verdict=undecided\n${fields}`), brought });
+  }
+
+  async #brought(): Promise<PackageVersion[]> {
+    const { versions } = await this.#copySystem();
+    return without(versions, this.kept?.versions ?? versions);
+  }
+
+  #recordWith(fields: string, task = this.record?.task): UpgradeRecord {
+    return parseUpgradeRecord(`task=${task}\n${fields}`);
+  }
+
+  #end(record: UpgradeRecord): void {
+    this.record = record;
+    this.kept = undefined;
+    this.isUpgrading = false;
+  }
+}
