@@ -38,6 +38,7 @@ fi
 . "$checkout/deploy/installer/podman.sh"
 . "$checkout/deploy/installer/grants.sh"
 . "$checkout/deploy/installer/support.sh"
+. "$checkout/deploy/installer/upgrade_trial.sh"
 . "$checkout/deploy/installer/proxy.sh"
 . "$checkout/deploy/installer/apt_repository.sh"
 . "$checkout/deploy/installer/services.sh"
@@ -94,6 +95,7 @@ install() {
   put_devices
   put_lowest_port
   put_support
+  put_upgrade_trial
   put_updater
   put_agent
   say_changes 'Nothing to change'

@@ -53,7 +53,9 @@ check_folder() {
 copy_files() {
   [ -e "$folder/files" ] || return 0
   [ ! -e "$folder/files/DEBIAN" ] || die "cannot use $folder/files/DEBIAN: the build writes that folder itself"
-  [ ! -e "$folder/files/etc/$NAME" ] || die "cannot use $folder/files/etc/$NAME: devices keep their saved files there"
+  for name in "$NAME" harmony-fleet-upgrade; do
+    [ ! -e "$folder/files/etc/$name" ] || die "cannot use $folder/files/etc/$name: devices keep their saved files there"
+  done
   cp -RP -- "$folder/files/." "$tree"
   drop_backups
   make_links
@@ -221,7 +223,7 @@ check_sudoers() {
 # install.sh refuses to run during a system upgrade, so the package carries the installer's functions.
 add_library() {
   mkdir -p "$tree/DEBIAN" "$library"
-  for part in constants output command_line json changes upgrades_in_progress services grants support; do
+  for part in constants output command_line json changes upgrades_in_progress services grants support upgrade_trial; do
     cat -- "$here/../installer/$part.sh"
   done >"$library/installer.sh"
   cat -- "$here/settings/configure.sh" >"$library/configure.sh"
@@ -244,8 +246,9 @@ add_guard() {
 
 add_grants() {
   words_of grants >"$library/grants"
-  other=$(grep -e '^-' "$library/grants" | grep -Evx -e '--((allow-device|lowest-port|allow-port)(=.*)?|allow-exec|no-exec)' | head -n 1)
-  [ -z "$other" ] || die "$folder/grants: $other is not --allow-device, --lowest-port, --allow-exec, --no-exec or --allow-port"
+  other=$(grep -e '^-' "$library/grants" | grep -Evx -e '--((allow-device|lowest-port|allow-port)(=.*)?|allow-exec|no-exec|(no-)?upgrade-trial)' | head -n 1)
+  [ -z "$other" ] ||
+    die "$folder/grants: $other is not --allow-device, --lowest-port, --allow-exec, --no-exec, --allow-port or --[no-]upgrade-trial"
   # The postinst never fails, so a mistake must show here.
   problem=$(DPKG_ROOT=$tree sh "$library/configure.sh" plan_grants 2>&1) || die "$folder/grants: ${problem#install.sh: }"
 }

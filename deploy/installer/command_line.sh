@@ -7,7 +7,7 @@ parse() {
   podman='' logs='' reset='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
   oidc_key='' oidc_issuer='' oidc_scopes='' join_file='' join_ca=''
   allowed_devices='' keep_devices=yes lowest_port='' allow_exec='' allowed_ports='' keep_ports=yes
-  proxy='' proxy_exceptions='' apt_repository='' apt_key=''
+  proxy='' proxy_exceptions='' apt_repository='' apt_key='' upgrade_trial=''
   control=no nats_binary='' init_options='' backup_dir='' restore_from='' join_group='' join_uses=''
   while [ $# -gt 0 ]; do
     case $1 in
@@ -21,6 +21,8 @@ parse() {
       --no-logs) logs=false ;;
       --allow-exec) allow_exec=true ;;
       --no-exec) allow_exec=false ;;
+      --upgrade-trial) upgrade_trial=on ;;
+      --no-upgrade-trial) upgrade_trial=off ;;
       --reset-config) reset=yes ;;
       --uninstall) action=uninstall ;;
       --control-plane) control=yes ;;
@@ -191,6 +193,8 @@ check_command_line() {
     usage_error '--allow-device and --lowest-port cannot be combined with --control-plane or --uninstall'
   ! changes_support || [ "$control/$action" = no/install ] ||
     usage_error '--allow-exec, --no-exec and --allow-port cannot be combined with --control-plane or --uninstall'
+  [ -z "$upgrade_trial" ] || [ "$control/$action" = no/install ] ||
+    usage_error '--upgrade-trial and --no-upgrade-trial cannot be combined with --control-plane or --uninstall'
   [ -z "$proxy$proxy_exceptions" ] || [ "$control/$action" = no/install ] ||
     usage_error '--proxy and --no-proxy cannot be combined with --control-plane or --uninstall'
   [ -z "$apt_repository$apt_key" ] || [ "$control/$action" = no/install ] ||

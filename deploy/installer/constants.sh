@@ -31,6 +31,11 @@ PORTS_FILE=/etc/sysctl.d/60-harmony-fleet.conf
 # What root allows fleetctl exec and port-forward to do. The agent accepts no more than SUPPORT_PORTS_MAX ports.
 SUPPORT_FILE=$CONFIG/support.json
 SUPPORT_PORTS_MAX=32
+# While this file exists, the packages of a system upgrade are on trial. Their guard writes the next three itself.
+UPGRADE_TRIAL_MARK=$CONFIG/upgrade-trial
+UPGRADE_GUARD=/etc/harmony-fleet-upgrade
+UPGRADE_SERVICE=fleet-upgrade-trial.service
+UPGRADE_DROP_IN=$UNITS/fleet-settings-trial.service.d/harmony-fleet-upgrade.conf
 # The units of agent, updater and Podman read the proxy from this file. apt's files are derived from it.
 PROXY_FILE=$CONFIG/proxy.env
 PROXY_APT=/etc/apt/apt.conf.d/90harmony-fleet-proxy

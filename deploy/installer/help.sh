@@ -79,6 +79,13 @@ change no other setting):
                              127.0.0.1; may be repeated, and adds to earlier
                              ports; none withdraws all earlier ports
 
+system upgrades (remembered for later runs; these options change no other
+setting):
+  --upgrade-trial            undo the packages of a system upgrade if the device
+                             is not back within ten minutes of its reboot
+  --no-upgrade-trial         keep them in any case, as a new device does, and
+                             forget which versions were undone
+
 proxy for agent, updater, apt and Podman (remembered for later runs; these
 options change no other setting):
   --proxy URL                http://[user:password@]host:port, or none; the

@@ -8,6 +8,7 @@ uninstall() {
   # No updater means a partial uninstall, so no upgrade can be in progress.
   [ -f "$(installed_updater)" ] || condition=idle
   require_idle
+  remove_upgrade_guard
   if [ "$live" = yes ] && [ "$dry" = no ]; then stop_services; fi
   for uninstall_unit in fleet-agent.service fleet-updater.service; do
     remove "$UNITS/multi-user.target.wants/$uninstall_unit"

@@ -5,6 +5,7 @@ import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { type EarlierRelease, importFrom } from "../../testing/builds/earlier_release.ts";
 import { missingProgram } from "../../testing/find_program.ts";
+import { badPackages, TrialDevice } from "../integration/apt/trial_device.ts";
 import { GUARD, withWorkspace, type Workspace } from "../integration/apt/workspace.ts";
 import { EIGHTH_RELEASE, testWithRelease } from "./kept_releases.ts";
 
@@ -79,3 +80,14 @@ test(
     }
   },
 );
+
+test("its settings are the upper layer of a trial of packages, whose guard outlasts them", async (space, release) => {
+  space.source = release.source;
+  const device = await TrialDevice.setUp(space);
+  const settings = await device.publishSettings();
+  await device.upgrade([settings, "new.deb"]);
+  assertEquals([await device.settle(badPackages), space.state], [["new/new", "new/own", "old/own"], "undecided"]);
+  await device.upgrade([settings, "new.deb"]);
+  await space.dpkg("--purge", "harmony-fleet-settings");
+  assertEquals(await device.settle(badPackages), ["new/own", "old/own"]);
+});

@@ -1,6 +1,6 @@
 /**
  * The record of the settings package's guard, as the updater reads it. Pure. The guard is a shell script that works
- * without any updater, and its states are in `deploy/apt/settings/guard/states.sh`.
+ * without any updater, and its states are in `deploy/apt/guard/states.sh`.
  *
  * The package may be newer than the updater. So the updater reads the record's verdict, and never its state.
  *

@@ -26,6 +26,7 @@ apply_grants() {
   [ -d "$root$CONFIG" ] || die 'cannot grant anything before the device is set up'
   plan_grants
   put_support
+  put_upgrade_trial
   put_lowest_port
   put_devices
 }

@@ -14,18 +14,6 @@ export LC_ALL=C
 # The build fills this in, and appends a line "#path PATH" for each of the package's files to the preinst.
 PACKAGE_VERSION=''
 
-NAME=harmony-fleet-settings
-PACKAGE_FOLDER=/usr/lib/$NAME
-# The guard's files lie on the root file system, because a bad fstab may leave /var unmounted.
-GUARD=/etc/$NAME
-RECORD=$GUARD/record
-# The paths of the version that dpkg has.
-SHIPPED=$GUARD/shipped
-# Why a grant or another part of the settings could not be applied.
-PROBLEM=$GUARD/problem
-
-root=${DPKG_ROOT:-}
-DPKG_DATABASE=${DPKG_ADMINDIR:-$root/var/lib/dpkg}
 here=${0%/*}
 
 # shellcheck source=../../installer/constants.sh
@@ -34,42 +22,28 @@ here=${0%/*}
 . "$here/../../installer/json.sh"
 # shellcheck source=debian_13.sh
 . "$here/debian_13.sh"
-# shellcheck source=guard/states.sh
-. "$here/guard/states.sh"
-# shellcheck source=guard/actions.sh
-. "$here/guard/actions.sh"
-# shellcheck source=guard/switching.sh
-. "$here/guard/switching.sh"
-# shellcheck source=guard/originals.sh
-. "$here/guard/originals.sh"
-# shellcheck source=guard/file_sets.sh
-. "$here/guard/file_sets.sh"
-# shellcheck source=guard/boot_files.sh
-. "$here/guard/boot_files.sh"
-# shellcheck source=guard/next_task.sh
-. "$here/guard/next_task.sh"
-# shellcheck source=guard/system.sh
-. "$here/guard/system.sh"
-
-say() { printf '%s %s\n' "$NAME" "$*" || :; }
-warn() { printf '%s: %s\n' "$NAME" "$*" >&2 || :; }
-
-# attempt COMMAND...: runs a command that ends at its first error, and sets $attempt_code. In "COMMAND || ...", the shell
-# would ignore the command's errors.
-attempt() {
-  set +e
-  (
-    set -e
-    "$@"
-  )
-  attempt_code=$?
-  set -e
-}
-
-never_fail() {
-  attempt "$@"
-  [ "$attempt_code" = 0 ] || warn "$1 failed"
-}
+# shellcheck source=../guard/runtime.sh
+. "$here/../guard/runtime.sh"
+# shellcheck source=../guard/states.sh
+. "$here/../guard/states.sh"
+# shellcheck source=../guard/record.sh
+. "$here/../guard/record.sh"
+# shellcheck source=../guard/checks.sh
+. "$here/../guard/checks.sh"
+# shellcheck source=../guard/actions.sh
+. "$here/../guard/actions.sh"
+# shellcheck source=../guard/switching.sh
+. "$here/../guard/switching.sh"
+# shellcheck source=../guard/originals.sh
+. "$here/../guard/originals.sh"
+# shellcheck source=../guard/file_sets.sh
+. "$here/../guard/file_sets.sh"
+# shellcheck source=../guard/boot_files.sh
+. "$here/../guard/boot_files.sh"
+# shellcheck source=../guard/next_task.sh
+. "$here/../guard/next_task.sh"
+# shellcheck source=../guard/system.sh
+. "$here/../guard/system.sh"
 
 # If this fails, dpkg unpacks nothing.
 before_unpack() {
@@ -79,7 +53,7 @@ before_unpack() {
   discard_set aborted
   note_debian_12
   adopt_unguarded_files
-  printf '%s\n' "$RECORD" "$SHIPPED" "$(index_of originals)" >"$work/bookkeeping"
+  printf '%s\n' "$GUARD/record" "$SHIPPED" "$(index_of originals)" >"$work/bookkeeping"
   save_files aborted "$work/bookkeeping"
   put_copy "$0" "$root$GUARD/guard.sh"
   unpacking_task=$(running_task)
@@ -161,7 +135,7 @@ after_removal() {
   return_originals
   rebuild_boot_files || :
   disable_service
-  delete_file "$root$UNITS/$SERVICE"
+  delete_file "$root$UNITS/$service"
   rm -rf -- "$root${GUARD:?}"
 }
 
@@ -185,10 +159,8 @@ retry() {
   rebuild_for_new_files || :
 }
 
-work=$(mktemp -d)
-trap 'rm -rf -- "$work"' EXIT
-# apt fetches the index as another user.
-chmod 711 "$work"
+make_work_folder
+use_settings_layer
 
 # Only the preinst may fail. A half-configured package would fail every system upgrade, and keep the device from rebooting.
 case ${DPKG_MAINTSCRIPT_NAME:-guard}:${1:-} in

@@ -131,7 +131,7 @@ test("a device that is not subscribed also undoes settings that stop apt", async
 });
 
 Deno.test("the guard tests the same folders as the updater", () => {
-  const guard = Deno.readTextFileSync(`${REPOSITORY_ROOT}/deploy/apt/settings/guard/next_task.sh`);
+  const guard = Deno.readTextFileSync(`${REPOSITORY_ROOT}/deploy/apt/guard/next_task.sh`);
   const folders = /^WRITABLE_FOLDERS='(.*)'$/m.exec(guard)?.[1]?.split(" ");
   assertEquals(writableCommand(folders ?? []), writableCommand());
 });

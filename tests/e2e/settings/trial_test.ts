@@ -32,7 +32,7 @@ async function assertBoot(space: Workspace, boot: Boot, expected: string): Promi
 }
 
 Deno.test("the table of states is closed, and no boot runs on with mixed files", () => {
-  const text = Deno.readTextFileSync(`${REPOSITORY_ROOT}/deploy/apt/settings/guard/states.sh`);
+  const text = Deno.readTextFileSync(`${REPOSITORY_ROOT}/deploy/apt/guard/states.sh`);
   const blocks = (/^STATES='\n.*\n([^']*)'/m.exec(text)?.[1] ?? "").split(/^(?=\w)/m).map((one) => one.trim());
   const states = new Map(blocks.map((block) => {
     const [name, files, verdict, action, ...rows] = block.split(/\s+/);
@@ -49,7 +49,7 @@ Deno.test("the table of states is closed, and no boot runs on with mixed files",
 
 Deno.test("the agent still has the two status texts by which the guard knows that it has not tried NATS yet", () => {
   const startup = Deno.readTextFileSync(`${REPOSITORY_ROOT}/agent/lifecycle/run_startup.ts`);
-  const guard = Deno.readTextFileSync(`${REPOSITORY_ROOT}/deploy/apt/settings/guard/system.sh`);
+  const guard = Deno.readTextFileSync(`${REPOSITORY_ROOT}/deploy/apt/guard/system.sh`);
   const texts = Array.from(guard.matchAll(/'\[podman\] ([^']+)'/g), ([, text]) => `"${text}"`);
   assertEquals(texts.filter((text) => startup.includes(text)).length, 2);
 });

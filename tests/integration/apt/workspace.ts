@@ -50,6 +50,10 @@ export interface Boot {
   readonly bootMount?: "writable" | "read-only" | "unmounted" | "broken";
   /** Whether `/boot` has the space for a new initramfs or menu. */
   readonly canRebuild?: boolean;
+  /** The kind of container in which the device runs, or `none`. */
+  readonly container?: string;
+  /** The free KiB, all inodes and the free inodes of the root file system. */
+  readonly freeSpace?: string;
 }
 
 const HEALTHY: Required<Boot> = {
@@ -65,6 +69,8 @@ const HEALTHY: Required<Boot> = {
   isReadOnly: false,
   bootMount: "writable",
   canRebuild: true,
+  container: "none",
+  freeSpace: "1000000 100000 50000",
 };
 
 /** How the guard's work in a boot has ended. */
@@ -175,8 +181,13 @@ export class Workspace {
   }
 
   /** Runs dpkg as a new task does. */
-  async dpkgInTask(...args: readonly string[]): Promise<ProgramResult> {
-    this.write({ "device/proc/self/cgroup": `0::/system.slice/${upgradeUnit(crypto.randomUUID())}\n` });
+  dpkgInTask(...args: readonly string[]): Promise<ProgramResult> {
+    return this.dpkgAs(crypto.randomUUID(), ...args);
+  }
+
+  /** Runs dpkg as the task with this id does. */
+  async dpkgAs(task: string, ...args: readonly string[]): Promise<ProgramResult> {
+    this.write({ "device/proc/self/cgroup": `0::/system.slice/${upgradeUnit(task)}\n` });
     const result = await this.dpkg(...args);
     this.remove("device/proc/self/cgroup");
     return result;
@@ -212,9 +223,10 @@ export class Workspace {
     return this.startService();
   }
 
-  async startService(): Promise<BootEnd> {
-    if (!this.has(SERVICE_LINK)) return "runs on";
-    const { code, err } = await this.run("sh", `${GUARD}/guard.sh`, "watch");
+  /** Starts the service with this link, whose guard is in that folder. */
+  async startService(link = SERVICE_LINK, folder = GUARD): Promise<BootEnd> {
+    if (!this.has(link)) return "runs on";
+    const { code, err } = await this.run("sh", `${folder}/guard.sh`, "watch");
     if (code === 128 + 9) return "loses power";
     assertEquals(code, 0, err);
     return this.read("calls").includes(" reboot\n") ? "reboots" : "runs on";

@@ -13,7 +13,7 @@ export const TASK_TIMEOUT_MS = 10 * 60_000;
 /** Where a device keeps its system during an upgrade's trial. */
 export const KEPT_SYSTEM = "/.harmony-fleet-kept";
 
-const TABLE = new URL("../../../deploy/apt/settings/guard/states.sh", import.meta.url);
+const TABLE = new URL("../../../deploy/apt/guard/states.sh", import.meta.url);
 
 /** The text of a drop-in that lowers the length of a trial. */
 export function shortTrial(seconds: number): string {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Stands in for each program that the guard of the settings must not run on the test's machine. workspace.ts links it
+# Stands in for each program that a guard must not run on the test's machine. workspace.ts links it
 # under their names, and describes the boot in $WORKSPACE/boot. Time passes only while the guard sleeps.
 # shellcheck disable=SC2154 # The boot's file sets the variables.
 
@@ -50,6 +50,14 @@ case ${0##*/} in
     echo $((uptime + stepS)) >"$device/proc/uptime"
     ;;
   date) if [ "$1" = -d ]; then exec /bin/date "$@"; else echo $((bootedAtS + uptime)); fi ;;
+  systemd-detect-virt) echo "$container" ;;
+  systemd-run) note reset scheduled ;;
+  df) printf 'Avail Inodes IFree\n%s\n' "$freeSpace" ;;
+  sync)
+    read -r syncs <"$WORKSPACE/syncs"
+    echo $((syncs - 1)) >"$WORKSPACE/syncs"
+    [ "$syncs" != 0 ] || cut_power
+    ;;
   mv)
     read -r renames <"$WORKSPACE/renames"
     echo $((renames - 1)) >"$WORKSPACE/renames"

@@ -1,8 +1,8 @@
 # What the guard asks of systemd, the agent, the updater and apt.
 
 AGENT=fleet-agent.service
-SERVICE=fleet-settings-trial.service
-SERVICE_LINK=$UNITS/sysinit.target.wants/$SERVICE
+SETTINGS_SERVICE=fleet-settings-trial.service
+BOOT_LINKS=$UNITS/sysinit.target.wants
 HOLD_FILE=$STATE/updater/hold.json
 
 POLL_SECONDS=2
@@ -28,11 +28,12 @@ running_task() {
   lines_in "$root/proc/self/cgroup" | sed -n 's,.*/fleet-system-upgrade-\([0-9a-f-]\{36\}\)\.service.*,\1,p' | head -n 1
 }
 
+# enable_service SUBJECT: makes the layer's copy of the guard run at each boot.
 enable_service() {
   cat >"$work/unit" <<EOF
-# Written by the package $NAME.
+# Written by $layer_folder/guard.sh.
 [Unit]
-Description=Trial of new Harmony Fleet settings
+Description=Trial of $1
 # The trial must also run if a bad fstab ends the boot in emergency mode.
 DefaultDependencies=no
 IgnoreOnIsolate=yes
@@ -45,22 +46,25 @@ StartLimitIntervalSec=0
 [Service]
 Type=notify
 NotifyAccess=all
-ExecStart=/bin/sh $GUARD/guard.sh watch
+ExecStart=/bin/sh $layer_folder/guard.sh watch
 TimeoutStartSec=5min
 RemainAfterExit=yes
 Restart=on-failure
 RestartSec=10s
-RuntimeDirectory=$NAME
-Environment=TMPDIR=/run/$NAME
+RuntimeDirectory=${layer_folder##*/}-guard
+Environment=TMPDIR=/run/${layer_folder##*/}-guard
 OOMScoreAdjust=-500
 EOF
-  ln -sf "../$SERVICE" "$work/link"
-  mkdir -p -- "$root${SERVICE_LINK%/*}"
-  put_copy "$work/unit" "$root$UNITS/$SERVICE"
-  put_copy "$work/link" "$root$SERVICE_LINK"
+  ln -sf "../$service" "$work/link"
+  mkdir -p -- "$root$BOOT_LINKS"
+  put_copy "$work/unit" "$root$UNITS/$service"
+  put_copy "$work/link" "$root$BOOT_LINKS/$service"
 }
 
-disable_service() { delete_file "$root$SERVICE_LINK"; }
+disable_service() { delete_file "$root$BOOT_LINKS/$service"; }
+
+# Asks systemd directly, because logind does not run in emergency mode, and an inhibitor must not strand the device.
+request_reboot() { systemctl --no-block --job-mode=replace-irreversibly start reboot.target; }
 
 let_boot_continue() {
   [ "$is_boot_released" = yes ] || systemd-notify --ready || :

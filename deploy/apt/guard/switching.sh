@@ -5,13 +5,9 @@
 
 # What configure.sh may write, apart from apt's sources.
 CONFIGURED_FILES="$SUPPORT_FILE $PORTS_FILE $DEVICES_LIST $DEVICES_SCRIPT $DEVICES_RULES $UNITS/$DEVICES_UNIT
-$UNITS/multi-user.target.wants/$DEVICES_UNIT $MOVE_MARK $MAIL_SERVER_PIN"
-# Space that is set aside for the record and the folders of a rollback, in bytes.
-RESERVE_BYTES=1048576
+$UNITS/multi-user.target.wants/$DEVICES_UNIT $MOVE_MARK $MAIL_SERVER_PIN $UPGRADE_TRIAL_MARK"
 # Exists if the guard has run under Debian 12, so that its copies may name that release.
 DEBIAN_12_MARK=$GUARD/debian-12
-
-release_reserve() { rm -f -- "$root$GUARD/reserve"; }
 
 # Saves whatever the package in $SHIPPED may change, and makes the guard run at the next boot.
 prepare_trial() {
@@ -26,9 +22,8 @@ prepare_trial() {
     find "$root/etc/apt" -path "$root/etc/apt/sources.list*" ! -type d -printf '/etc/apt/%P\n'
   } >"$work/changing"
   save_files good "$work/changing"
-  # Random bytes take their space on a file system that compresses, too.
-  head -c "$RESERVE_BYTES" /dev/urandom >"$root$GUARD/reserve"
-  enable_service
+  fill_reserve
+  enable_service 'new Harmony Fleet settings'
 }
 
 # Completes the settings once the package's files are in place. A step that fails does not keep back the others.
@@ -37,6 +32,7 @@ configure_settings() {
   return_originals
   refresh_certificates "$root$SHIPPED"
   for step in apply_grants prepare_debian_13; do
+    has_recorded_package || break
     if sh "$root$PACKAGE_FOLDER/configure.sh" "$step" 2>"$work/errors" 9<&-; then
       cat "$work/errors" >&2
     else
@@ -44,6 +40,14 @@ configure_settings() {
     fi
   done
   sync --file-system -- "$root/etc"
+}
+
+# A rollback of the system also takes back the settings' package. The earlier one may grant what this version withdraws.
+has_recorded_package() {
+  [ -d "$root$PACKAGE_FOLDER" ] || return 1
+  # shellcheck disable=SC2016 # dpkg's own variable
+  packaged_version=$(query_dpkg --show --showformat='${Version}' "$NAME") || return 0
+  is_recorded_version "$packaged_version"
 }
 
 # Leaves the first problem of a version for the updater, which reports it.
@@ -101,10 +105,16 @@ keep_withdrawn_support() {
 listed_ports() { member ports | tr -cs '0-9' '\n' | sed '/^$/d'; }
 
 keep_emptied_keys() {
-  paths_of good | grep -E '/authorized_keys(2|(\.d)?/[^/]+)?$' | while IFS= read -r path; do
-    has_copy good "$path" || continue
+  paths_of good | emptied_key_files | while IFS= read -r path; do
+    ! has_copy good "$path" || save_file good "$path"
+  done
+}
+
+# Filters the paths on standard input for the files of authorized keys that now allow nobody.
+emptied_key_files() {
+  grep -E '/authorized_keys(2|(\.d)?/[^/]+)?$' | while IFS= read -r path; do
     [ -f "$root$path" ] || continue
-    grep -Eqv '^[[:space:]]*(#|$)' "$root$path" || save_file good "$path"
+    grep -Eqv '^[[:space:]]*(#|$)' "$root$path" || printf '%s\n' "$path"
   done
 }
 

@@ -1,8 +1,5 @@
-# The actions of the table in states.sh. Each fires one event, unless its state is final for this boot.
+# The settings' actions of the table in states.sh. Each fires one event, unless its state is final for this boot.
 
-# How long either set of files has to pass both checks, in seconds. The time counts from the start of the guard's service,
-# which is among the first units of a boot. The lab lowers it.
-TRIAL_SECONDS=${TRIAL_SECONDS:-600}
 # Good files that pass this soon leave little time in which an outage could have ended.
 QUICK_SECONDS=120
 # Settings that take the device down must not do so forever.
@@ -10,31 +7,7 @@ BOOTS_MAX=3
 # The good files may be for a network that is gone, so the new ones get further tries. Each costs two reboots.
 FIRST_TRY_SECONDS=86400
 LATER_TRY_SECONDS=$((7 * 86400))
-# Each try of apt costs metered data.
-APT_POLL_SECONDS=10
 OFFLINE_POLL_SECONDS=30
-
-# Runs at each boot until the version has a verdict and the device is online.
-watch() {
-  is_read_only=no is_boot_released=no
-  is_writable "$GUARD" || { is_read_only=yes && remount_writable "$GUARD"; }
-  lock_and_read
-  # systemd also starts the service after a crash, and in the very boot in which dpkg has enabled it.
-  is_booting=no
-  if [ "$boot" != "$(boot_id)" ]; then
-    is_booting=yes
-    started=$(uptime_seconds)
-    boots=$((boots + 1))
-    fire Booted
-  fi
-  acted_in=''
-  while [ "$state" != "$acted_in" ]; do
-    acted_in=$state
-    action=$(column_of_state ACTION)
-    [ "${action:--}" = - ] || "$action"
-  done
-  let_boot_continue
-}
 
 # A file of the settings may lie on any file system, and so may dpkg's database and a hold. A device without a hardware
 # clock does not know the date yet when the guard starts.
@@ -85,48 +58,6 @@ complete_boot_files() {
   fi
 }
 
-# Each of the two checks sets $cause if it fails.
-run_agent_check() {
-  let_boot_continue
-  # The next boot would find no guard to remount the file system, so the checks would prove nothing about that boot.
-  [ "$is_read_only" = no ] || { cause='the root file system stayed read-only' && return 1; }
-  if ! retry_until "$((started + TRIAL_SECONDS))" "$POLL_SECONDS" has_boot_ended; then
-    status=$(agent_status)
-    cause="the agent did not become ready${status:+: $status}"
-    return 1
-  fi
-  ! is_in_emergency_mode || { cause='the boot ended in emergency mode' && return 1; }
-}
-
-has_boot_ended() { is_agent_ready || is_in_emergency_mode; }
-
-run_apt_check() {
-  let_boot_continue
-  check_end=$((started + TRIAL_SECONDS))
-  # A disk may be mounted late, and a hook may need the network.
-  if ! retry_until "$check_end" "$APT_POLL_SECONDS" try_task_start; then
-    cause="the next task could not start: $(first_line <"$work/obstacle")"
-    return 1
-  fi
-  has_copy good "$APT_SOURCE" || return 0
-  : >"$work/apt-error"
-  if ! retry_until "$check_end" "$APT_POLL_SECONDS" try_repository; then
-    error=$(cat "$work/apt-error")
-    cause="apt did not reach the fleet's repository${error:+: $error}"
-    return 1
-  fi
-  ! are_settings_pinned_out || { cause="a pin would keep apt from installing later settings" && return 1; }
-}
-
-try_task_start() { can_start_task >"$work/obstacle"; }
-
-# The last try is usually cut off by the deadline, so the error comes from an earlier one.
-try_repository() {
-  ! reaches_repository "$check_end" || return 0
-  [ -z "$(apt_error)" ] || apt_error >"$work/apt-error"
-  return 1
-}
-
 save_new() {
   unlocked await_idle
   await_early_boot
@@ -158,10 +89,9 @@ apply_new() {
   fi
 }
 
-# Asks systemd directly, because logind does not run in emergency mode, and an inhibitor must not strand the device.
 reboot_device() {
   unlocked await_idle
-  systemctl --no-block --job-mode=replace-irreversibly start reboot.target
+  request_reboot
 }
 
 check_agent() {

@@ -1,0 +1,164 @@
+# The system's actions of the table in states.sh. The service holds the layer's lock throughout, because only a task
+# would want it, and tasks wait for the verdict.
+
+# How long a check may take on a device that has been up for a while, in seconds.
+RECHECK_SECONDS=$((TRIAL_SECONDS < 60 ? TRIAL_SECONDS : 60))
+
+# Prints the checks that the running system passes. The others say nothing about the new packages.
+passing_checks() {
+  ! retry_until "$(recheck_end)" "$POLL_SECONDS" is_agent_ready || printf 'agent '
+  check_end=$(recheck_end)
+  ! run_task_check >&2 || printf 'task '
+  [ -e "$root$APT_SOURCE" ] || return 0
+  check_end=$(recheck_end)
+  ! run_repository_check >&2 || printf 'repository '
+}
+
+recheck_end() { echo "$(($(uptime_seconds) + RECHECK_SECONDS))"; }
+does_check_count() { case " $checks " in *" $1 "*) ;; *) return 1 ;; esac; }
+
+run_counted_checks() {
+  let_boot_continue
+  ! does_check_count agent || run_agent_check || return 1
+  check_end=$((started + TRIAL_SECONDS))
+  # The settings may have used up the trial's time on a check that does not count here.
+  [ "$check_end" -ge "$(recheck_end)" ] || check_end=$(recheck_end)
+  ! does_check_count task || run_task_check || return 1
+  ! does_check_count repository || run_repository_check
+}
+
+# Fires the event for what dpkg has left. If dpkg cannot say, the trial decides.
+inspect_packages() {
+  if ! list_packages >"$work/packages"; then
+    fire Upgraded
+  elif cmp -s -- "$work/packages" "$root$KEPT/packages"; then
+    fire Dropped
+  elif grep -qv '^installed ' "$work/packages"; then
+    cause='the device went down before dpkg had finished'
+    fire LeftUnfinished
+  else
+    fire Upgraded
+  fi
+}
+
+inspect_upgrade() {
+  await_early_boot
+  never_fail note_brought_versions
+  inspect_packages
+}
+
+# A half-configured system may not boot, so its task does not reboot. But the failed run may have cut the network already.
+check_without_boot() {
+  let_boot_continue
+  check_end=$(($(uptime_seconds) + TRIAL_SECONDS))
+  if ! does_check_count repository || run_repository_check; then pass_check; else fail_check; fi
+}
+
+check_new_system() {
+  if [ "$boots" -gt "$BOOTS_MAX" ] && ! ask_settings have_settings_passed; then
+    cause="$BOOTS_MAX boots in a row ended before the trial did"
+    fire Failed
+    return 0
+  fi
+  run_settings_trial
+  case $settings_outcome in
+    switched)
+      boots=0
+      fire SettingsSwitched
+      ;;
+    passed) pass_check ;;
+    *) if run_counted_checks; then pass_check; else fail_check; fi ;;
+  esac
+}
+
+pass_check() {
+  cause=''
+  fire Passed
+}
+
+fail_check() {
+  has_failed_check=yes
+  fire Failed
+}
+
+prepare_rollback() {
+  await_idle
+  await_early_boot
+  find_rollback_obstacle
+  if [ -n "$obstacle" ]; then
+    fire Dropped
+    return 0
+  fi
+  never_fail note_brought_versions
+  never_fail in_settings_layer undo_settings
+  fire Prepared
+}
+
+restore_system() {
+  await_early_boot
+  release_reserve
+  extend_start_timeout "$REBUILD_SECONDS"
+  # /boot goes first, because the old /usr has no modules for a new kernel.
+  if is_old_tree "$root$KEPT/usr"; then
+    attempt restore_boot_files
+    if [ "$attempt_code" != 0 ]; then
+      set_obstacle GuardFailed "the earlier files of /boot could not return, although $cause"
+      fire BootFilesResist
+      return 0
+    fi
+  fi
+  # The running systemd may be unable to start a unit once the old libraries are back.
+  schedule_reset
+  restore_usr
+  never_fail restore_files_and_database
+  boots=0
+  fire Switched
+}
+
+reboot_or_reset() {
+  await_idle
+  schedule_reset
+  request_reboot
+}
+
+# Resets the machine unless it has rebooted in time. A hung driver can block the kernel's own last step, so the process
+# must outlive the shutdown, and systemd spares one whose name begins with "@".
+schedule_reset() {
+  # A container would reset its host.
+  [ "$(systemd-detect-virt --container)" = none ] || return 0
+  # shellcheck disable=SC2016 # Perl's variables
+  systemd-run --quiet --collect --unit=fleet-upgrade-reset --description='Reset if the reboot hangs' --service-type=exec \
+    --property=DefaultDependencies=no --property=IgnoreOnIsolate=yes -- perl -e 'my ($path, $seconds) = @ARGV;
+    $0 = q(@fleet-upgrade-reset);
+    open(my $trigger, ">", $path) or die;
+    sleep $seconds;
+    for my $key (qw(s u b)) { syswrite($trigger, $key); sleep 5 }' "$root/proc/sysrq-trigger" "$TRIAL_SECONDS" 2>/dev/null || :
+}
+
+check_old_system() {
+  await_early_boot
+  # The new system could not mount a file system, which has now returned.
+  if is_old_tree "$KEPT_DATABASE/dpkg" && [ "$tries" = 0 ]; then
+    tries=1
+    fire RollbackIncomplete
+    return 0
+  fi
+  ! is_old_tree "$KEPT_DATABASE/dpkg" || set_obstacle GuardFailed "$cause, and dpkg's earlier database could not return"
+  let_boot_continue
+  # The new files may be what has filled the disk.
+  never_fail forget_system
+  if [ "$has_failed_check" = yes ] && [ "$boots" = 1 ] && keeping_cause run_counted_checks; then is_suspect=yes; fi
+  fire Compared
+}
+
+end_trial() {
+  resume_settings_service
+  let_boot_continue
+  clean_up
+}
+
+clean_up() {
+  release_reserve
+  forget_system
+  disable_service
+}

@@ -1,0 +1,150 @@
+#!/bin/sh
+# The guard of a system upgrade. It keeps the system before dpkg runs, puts the new one on trial at the next boot, and goes
+# back if that cuts the device off (docs/design/system-upgrades.md#the-trial-of-packages).
+#
+# The updater carries this script, joined with its parts, and runs "keep TASK", "finish" and "drop". The script copies
+# itself to $UPGRADE_GUARD, which no settings package touches, and systemd runs "guard.sh watch" from there.
+#
+# shellcheck source-path=SCRIPTDIR disable=SC2034,SC2119,SC2120 # The guard uses only a part of the installer's files.
+
+set -eu
+umask 022
+export LC_ALL=C
+
+here=${0%/*}
+
+# shellcheck source=../../installer/constants.sh
+. "$here/../../installer/constants.sh"
+# shellcheck source=../../installer/json.sh
+. "$here/../../installer/json.sh"
+# shellcheck source=../settings/debian_13.sh
+. "$here/../settings/debian_13.sh"
+# shellcheck source=../guard/runtime.sh
+. "$here/../guard/runtime.sh"
+# shellcheck source=../guard/states.sh
+. "$here/../guard/states.sh"
+# shellcheck source=../guard/record.sh
+. "$here/../guard/record.sh"
+# shellcheck source=../guard/checks.sh
+. "$here/../guard/checks.sh"
+# shellcheck source=../guard/actions.sh
+. "$here/../guard/actions.sh"
+# shellcheck source=../guard/switching.sh
+. "$here/../guard/switching.sh"
+# shellcheck source=../guard/originals.sh
+. "$here/../guard/originals.sh"
+# shellcheck source=../guard/file_sets.sh
+. "$here/../guard/file_sets.sh"
+# shellcheck source=../guard/boot_files.sh
+. "$here/../guard/boot_files.sh"
+# shellcheck source=../guard/next_task.sh
+. "$here/../guard/next_task.sh"
+# shellcheck source=../guard/system.sh
+. "$here/../guard/system.sh"
+# shellcheck source=actions.sh
+. "$here/actions.sh"
+# shellcheck source=settings_layer.sh
+. "$here/settings_layer.sh"
+# shellcheck source=kept_system.sh
+. "$here/kept_system.sh"
+# shellcheck source=single_files.sh
+. "$here/single_files.sh"
+# shellcheck source=obstacles.sh
+. "$here/obstacles.sh"
+
+# How long a task waits for another program's dpkg before it keeps the system, in seconds.
+OTHER_DPKG_SECONDS=300
+
+use_system_layer() {
+  layer_folder=$UPGRADE_GUARD service=$UPGRADE_SERVICE first_state=system-accepted
+  # Here, is_suspect says that a check has failed and the old system has then passed. $tries counts repeated rollbacks.
+  record_fields='state verdict boot started task boots cause is_suspect tries checks has_failed_check obstacle'
+  begin_upgrade ''
+}
+
+# begin_upgrade TASK: resets the variables that describe one trial.
+begin_upgrade() {
+  begin_record '' "$1"
+  # The checks that passed before dpkg ran, and whether the new system has failed one of them.
+  checks='' has_failed_check=no
+  # Why there is no trial; see obstacles.sh.
+  obstacle=''
+}
+
+# keep TASK: a task is about to run dpkg.
+keep() {
+  install -d -m 700 -- "$root$UPGRADE_GUARD"
+  lock_and_read
+  case $(column_of_state VERDICT) in
+    accepted | undecided) begin_trial "$1" ;;
+    *) extend_trial "$1" ;;
+  esac
+}
+
+begin_trial() {
+  begin_upgrade "$1"
+  cmp -s -- "$0" "$root$UPGRADE_GUARD/guard.sh" || put_copy "$0" "$root$UPGRADE_GUARD/guard.sh"
+  # The service comes first, so that it deletes what a power cut leaves of the kept system.
+  order_settings_service
+  enable_service 'a Harmony Fleet system upgrade'
+  fire TaskKeeps
+  forget_system
+  delete_file "$root$BROUGHT"
+  find_obstacle
+  [ -n "$obstacle" ] || try_keeping
+  if [ -z "$obstacle" ]; then fire Kept; else drop; fi
+}
+
+try_keeping() {
+  checks=$(passing_checks)
+  await "$OTHER_DPKG_SECONDS" is_dpkg_idle
+  attempt keep_system 2>"$work/errors"
+  [ "$attempt_code" = 0 ] || set_obstacle GuardFailed "the system could not be kept: $(first_line <"$work/errors")"
+}
+
+# The present system has not passed a trial, so the kept one stays the rollback target.
+extend_trial() {
+  task=$1 boots=0
+  fire TaskKeeps
+  [ "$state" = system-upgrading ] || { warn "cannot begin an upgrade in the state $state" && exit 1; }
+  never_fail skip_other_edits
+}
+
+# The task has run dpkg for the last time.
+finish() {
+  [ "$state" = system-upgrading ] || return 0
+  never_fail note_changed_files
+  never_fail note_brought_versions
+  inspect_packages
+  case $state in
+    system-accepted) clean_up ;;
+    system-unfinished) systemctl daemon-reload && systemctl --no-block restart "$service" ;;
+  esac
+}
+
+drop() {
+  fire Dropped
+  case $(column_of_state VERDICT) in
+    accepted | undecided) clean_up ;;
+    *) warn "cannot drop the kept system in the state $state" && exit 1 ;;
+  esac
+}
+
+# The disk may be full.
+export TMPDIR="${TMPDIR:-/run}"
+make_work_folder
+use_system_layer
+
+case ${1:-}:$# in
+  watch:1)
+    pause_settings_service
+    watch
+    ;;
+  keep:2) keep "$2" ;;
+  finish:1 | drop:1)
+    [ -d "$root$UPGRADE_GUARD" ] || exit 0
+    lock_and_read
+    "$1"
+    ;;
+  *) echo 'usage: guard.sh watch | keep TASK | finish | drop' >&2 && exit "$EXIT_USAGE" ;;
+esac

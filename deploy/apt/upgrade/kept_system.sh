@@ -1,0 +1,109 @@
+# Keeps the system as it was before dpkg ran, and puts it back without an archive or a maintainer script.
+#
+# dpkg replaces a file by renaming another over it. So a tree of hard links keeps the old /usr without copying it, and one
+# rename brings all of it back. The same goes for dpkg's database. Every step of a rollback can be repeated.
+
+# Only root may enter these folders, because they hold setuid programs whose flaws the upgrade fixes.
+KEPT=/.harmony-fleet-kept
+KEPT_DATABASE=$DPKG_DATABASE.kept
+# This file is at the top of a kept tree, and tells a repeated rollback on which side of the swap that tree is.
+OLD_MARK=.harmony-fleet-old
+# These folders stay as they are, so the kept /usr has an empty tree in place of each.
+CARRIED="/usr/local $LIBRARY"
+# Has a line "NAME ARCHITECTURE VERSION" for each version that the kept system lacks. The updater reads it.
+BROUGHT=$UPGRADE_GUARD/brought
+
+is_old_tree() { [ -e "$1/$OLD_MARK" ]; }
+
+# Prints "STATUS NAME ARCHITECTURE VERSION" for each package but the settings, which are a layer of their own.
+list_packages() {
+  [ -e "$DPKG_DATABASE/status" ] || return 1
+  # shellcheck disable=SC2016 # dpkg's own variables
+  query_dpkg --show --showformat='${db:Status-Status} ${Package} ${Architecture} ${Version}\n' >"$work/listed" || return
+  awk -v settings="$NAME" '!/^(not-installed|config-files) / && $2 != settings' "$work/listed"
+}
+
+note_brought_versions() {
+  list_packages >"$work/packages"
+  sed -n 's/^installed //p' "$root$KEPT/packages" >"$work/old-versions"
+  cut -d ' ' -f 2- "$work/packages" | without "$work/old-versions" >"$work/brought"
+  cmp -s -- "$work/brought" "$root$BROUGHT" || put_with_reserve "$work/brought" "$root$BROUGHT"
+}
+
+# Prints a value that changes with every step of dpkg, even one that was cut short.
+database_checksum() { cat -- "$DPKG_DATABASE/status" "$DPKG_DATABASE"/updates/[0-9]* 2>/dev/null | cksum; }
+
+keep_system() {
+  fill_reserve
+  database_checksum >"$root$KEPT/checksum"
+  link_tree "$root/usr" "$root$KEPT/usr" ! -name local
+  for folder in $CARRIED; do
+    rm -rf -- "$root${KEPT:?}$folder"
+    install -D -m 644 /dev/null "$root$KEPT$folder/$OLD_MARK"
+  done
+  link_tree "$DPKG_DATABASE" "$KEPT_DATABASE/dpkg"
+  keep_single_files
+  list_packages >"$root$KEPT/packages"
+  ! has_dpkg_run || { echo 'another program ran dpkg meanwhile' >&2 && return 1; }
+  sync --file-system -- "$root$KEPT" "$KEPT_DATABASE"
+}
+
+# link_tree FROM TO [TEST...]: the tests of find choose among the entries at the top.
+link_tree() {
+  live_tree=$1 kept_tree=$2
+  shift 2
+  rm -f -- "$live_tree/$OLD_MARK"
+  make_folder "$kept_tree" "$live_tree"
+  find "$live_tree" -mindepth 1 -maxdepth 1 "$@" -exec cp -al -t "$kept_tree" -- {} +
+  unlink_setuid_files "$live_tree" "$kept_tree"
+  : >"$kept_tree/$OLD_MARK"
+}
+
+# unlink_setuid_files FROM TO: turns their links into copies. dpkg gives such a file the mode 600 when it replaces it.
+unlink_setuid_files() {
+  find "$2" -type f -perm /7000 -printf '%P\0' >"$work/setuid"
+  (cd -- "$1/" && xargs -0 -r cp -a --parents --remove-destination -t "$2" -- <"$work/setuid")
+}
+
+forget_system() { rm -rf --one-file-system -- "$root${KEPT:?}" "${KEPT_DATABASE:?}"; }
+
+# exchange A B: swaps two folders at once, with renameat2 and RENAME_EXCHANGE. mv can do that only since Debian 13.
+exchange() {
+  # shellcheck disable=SC2016 # Perl's variables
+  perl -MConfig -e 'my ($one, $other) = @ARGV;
+    my ($processor) = split /-/, $Config{archname};
+    my $renameat2 = { x86_64 => 316, aarch64 => 276 }->{$processor} or die "cannot swap folders on $processor\n";
+    my ($at_cwd, $exchange) = (-100, 2);
+    syscall($renameat2, $at_cwd, $one, $at_cwd, $other, $exchange) == 0 or die "cannot swap $one: $!\n"' "$1" "$2" || return
+  sync -- "${1%/*}/" "${2%/*}/"
+}
+
+# restore_tree LIVE KEPT
+restore_tree() {
+  ! is_old_tree "$2" || exchange "$1" "$2"
+  rm -f -- "$1/$OLD_MARK"
+}
+
+# The carried folders move as they are, so a program that is writing there loses nothing.
+restore_usr() {
+  restore_tree "$root/usr" "$root$KEPT/usr"
+  for folder in $CARRIED; do
+    is_old_tree "$root$folder" || continue
+    if [ -e "$root$KEPT$folder" ] || [ -L "$root$KEPT$folder" ]; then
+      exchange "$root$folder" "$root$KEPT$folder"
+    else
+      rm -- "$root$folder/$OLD_MARK"
+    fi
+  done
+}
+
+# The database goes last, because it names the new packages' files, and because its mark says that work remains.
+restore_files_and_database() {
+  if mount_for_writing /var && { mount_for_writing /opt || [ "$tries" != 0 ]; }; then
+    is_old_tree "$KEPT_DATABASE/dpkg" || { rm -f -- "$DPKG_DATABASE/$OLD_MARK" && return 0; }
+    restore_single_files '/(etc|opt|var)(/.*)?'
+    restore_tree "$DPKG_DATABASE" "$KEPT_DATABASE/dpkg"
+  else
+    restore_single_files '/etc/.*'
+  fi
+}

@@ -1,0 +1,22 @@
+# Turns the trial of system upgrades on or off. The updater looks for the mark when a task begins, and brings the guard.
+
+put_upgrade_trial() {
+  case $upgrade_trial in
+    on) put_file /dev/null "$UPGRADE_TRIAL_MARK" 644 root:root '' ;;
+    off) remove "$UPGRADE_TRIAL_MARK" ;;
+  esac
+}
+
+# Without an agent, the next boot would fail its trial, and undo the packages.
+remove_upgrade_guard() {
+  [ -d "$root$UPGRADE_GUARD" ] || return 0
+  if grep -qsx verdict=pending "$root$UPGRADE_GUARD/record"; then
+    warn "refused: a system upgrade is on trial; wait for its verdict, which journalctl -u $UPGRADE_SERVICE shows"
+    exit "$EXIT_BUSY"
+  fi
+  if [ "$dry" = no ] && [ -e "$root$UPGRADE_GUARD/guard.sh" ]; then DPKG_ROOT=$root sh "$root$UPGRADE_GUARD/guard.sh" drop; fi
+  remove "$UPGRADE_DROP_IN"
+  [ "$dry" = yes ] || rmdir -- "$root${UPGRADE_DROP_IN%/*}" 2>/dev/null || :
+  remove "$UNITS/$UPGRADE_SERVICE"
+  remove "$UPGRADE_GUARD"
+}

@@ -1,0 +1,103 @@
+/** What the guard of a system upgrade keeps, what it puts back, and where it cannot. */
+import { assertEquals, assertMatch } from "@std/assert";
+import { badPackages, KEPT, OFFLINE, STAYING, test, UPGRADE_GUARD } from "../../integration/apt/trial_device.ts";
+import { CONFIG } from "../../integration/apt/workspace.ts";
+
+test(
+  "a rollback restores the packages and what their scripts changed, but no data or accounts",
+  async (device, space) => {
+    const before = await device.fingerprint();
+    await device.upgrade();
+    assertEquals([space.mode(KEPT), space.read(`${UPGRADE_GUARD}/brought`)], ["700", "network all 2\n"]);
+    await device.settle(badPackages);
+    assertEquals(await device.fingerprint(), before);
+    assertEquals(STAYING.filter((path) => space.read(`device/${path}`) !== "{}\n"), []);
+    assertEquals([(await space.dpkg("--verify")).out, device.leftovers], ["", []]);
+  },
+);
+
+test("a rollback leaves alone what others edit before and after dpkg", async (device, space) => {
+  await device.keep();
+  space.write({ "device/etc/during-download": "kept" });
+  await device.upgrade();
+  space.write({ "device/etc/site.conf": "edited" });
+  await device.settle(badPackages);
+  assertEquals([device.layers, space.read("device/etc/during-download")], ["old/edited", "kept"]);
+});
+
+test("a rollback of both layers gives no withdrawn access back, and nor does a later try", async (device, space) => {
+  const keys = "etc/ssh/authorized_keys/root";
+  const support = `${CONFIG}/support.json`;
+  space.write({ [support]: "{}", [`settings/files/${keys}`]: "ssh-ed25519 AAAA", "settings/grants": "--allow-exec" });
+  await space.install();
+  space.write({ [`settings/files/${keys}`]: "# nobody", "settings/grants": "--no-exec" });
+  await device.upgrade(["new.deb", await device.publishSettings()]);
+  await device.settle(badPackages);
+  assertEquals([device.layers, space.read(`device/${keys}`)], ["old/own", "# nobody"]);
+  await space.retryInTask();
+  assertEquals([device.layers, JSON.parse(space.read(support)).exec ?? false], ["old/new", false]);
+});
+
+test("a rollback needs no space for copies", async (device, space) => {
+  const before = await device.fingerprint();
+  await device.upgrade();
+  space.fake("bin/cp");
+  await device.settle((layers) => ({ ...badPackages(layers), isDiskFull: true }));
+  assertEquals(await device.fingerprint(), before);
+});
+
+test("if the new system cannot mount /var, the old one completes the rollback", async (device, space) => {
+  space.write({ "device/etc/fstab": "/dev/mapper/var /var ext4 defaults 0 2\n" });
+  const before = await device.fingerprint();
+  await device.upgrade();
+  await device.sh("mv device/var var; mkdir device/var");
+  assertEquals(await device.boot({ ...OFFLINE, isEmergency: true, bootMount: "broken" }), "reboots");
+  await device.sh("rmdir device/var; mv var device/var");
+  assertEquals(await device.settle(badPackages), ["old/own", "old/own"]);
+  assertEquals([await device.fingerprint(), device.record.is_suspect], [before, "yes"]);
+});
+
+test("the new system stays if its kernel would, because /boot cannot be mounted", async (device, space) => {
+  space.write({ "device/etc/fstab": "/dev/sda1 /boot ext2 defaults 0 2\n" });
+  await device.upgrade();
+  assertEquals(await device.settle(() => ({ bootMount: "broken" })), ["new/own"]);
+  assertEquals([device.record.verdict, device.record.obstacle, device.leftovers], ["accepted", "GuardFailed", []]);
+});
+
+test("the guard never goes back across a release that root has installed meanwhile", async (device, space) => {
+  await device.upgrade();
+  space.remove("device/usr/lib/os-release");
+  space.write({ "device/usr/lib/os-release": "VERSION_CODENAME=trixie\n" });
+  assertEquals([await device.settle(badPackages), device.record.obstacle], [["new/own"], "ReleaseChange"]);
+});
+
+test("a device that cannot have a trial says why, and keeps nothing", async (device, space) => {
+  space.remove("device/boot/grub/grub.cfg");
+  const assertObstacle = async (expected: RegExp) => {
+    await device.keep();
+    assertMatch(`${device.record.obstacle}: ${device.record.cause}`, expected);
+    assertEquals([device.record.verdict, device.leftovers], ["accepted", []]);
+  };
+  const obstacles = [
+    ["boot/firmware/config.txt", "", /^RaspberryPi/],
+    ["boot/efi/loader/entries/debian.conf", "", /^KernelOutsideBoot/],
+    ["proc/self/mounts", "overlay / overlay rw 0 0", /^UsrNotSwappable: .* overlay/],
+    ["proc/self/mounts", "/dev/sda2 /usr ext4 rw 0 0", /^UsrNotSwappable: .* in \/usr/],
+    ["proc/self/mounts", "/dev/sda2 /usr/local ext4 rw 0 0", /^UsrNotSwappable: .* in \/usr/],
+  ] as const;
+  for (const [path, text, expected] of obstacles) {
+    space.write({ [`device/${path}`]: text });
+    await assertObstacle(expected);
+    space.remove(`device/${path}`);
+  }
+  for (const freeSpace of ["65536 100000 50000", "1000000 100000 10"]) {
+    space.powerOn({ freeSpace });
+    await assertObstacle(/^TooLittleSpace/);
+  }
+  space.powerOn({ freeSpace: "1000000 0 0" });
+  await device.keep();
+  assertEquals([device.record.verdict, device.record.obstacle], ["installed", ""]);
+  await device.guard("drop");
+  await space.installInTask();
+  await assertObstacle(/^GuardFailed: the settings of an earlier task/);
+});
