@@ -21,6 +21,9 @@ import { LinuxHost } from "../system_upgrade/linux_host.ts";
 import type { StepContext } from "../system_upgrade/step_context.ts";
 import { packageGuard } from "../system_upgrade/package_guard.ts";
 import { PiBootFallback } from "../system_upgrade/raspberry_pi/boot_fallback.ts";
+import { upgradeGuardScript } from "../system_upgrade/trial/guard_script.ts";
+import { PackageTrial } from "../system_upgrade/trial/package_trial.ts";
+import { ScriptGuard } from "../system_upgrade/trial/script_guard.ts";
 import type { OperatingSystem } from "./serve.ts";
 
 export async function linuxSystem(paths: ManagedPaths, config: UpdaterConfig, log: Logger): Promise<OperatingSystem> {
@@ -70,11 +73,14 @@ async function aptSteps(
   for (const program of PROGRAMS) if (await osFileSystem.stat(program) === null) return null;
   const tool = systemTool(systemClock);
   const command = unitCommand({ clock: systemClock, tool });
+  const packages = new AptPackageManager({ ...options, tool, command });
+  const guard = new ScriptGuard({ ...options, command, script: upgradeGuardScript });
   return {
-    packages: new AptPackageManager({ ...options, tool, command }),
+    packages,
     host,
     fallback: new PiBootFallback({ fs: osFileSystem, log, command, host }),
     settings: packageGuard({ fs: osFileSystem, log, command }),
+    trial: await PackageTrial.open({ ...options, guard, versions: packages.versions }),
   };
 }
 

@@ -82,6 +82,7 @@ fail_check() {
 }
 
 prepare_rollback() {
+  say "undoes the packages, because $cause"
   await_idle
   await_early_boot
   find_rollback_obstacle

@@ -6,7 +6,10 @@ SPARE_KIB=65536
 BLOCK_KIB=4
 
 # set_obstacle REASON SENTENCE
-set_obstacle() { obstacle=$1 cause=$2; }
+set_obstacle() {
+  obstacle=$1 cause=$2
+  say "cannot undo this upgrade: $cause"
+}
 
 find_obstacle() {
   if is_raspberry_pi; then
