@@ -55,6 +55,7 @@ export const LONG_TESTS: readonly string[] = [
   "tests/e2e/demo/secured_test.ts",
   "tests/e2e/demo/endings_test.ts",
   "tests/e2e/install/killed_test.ts",
+  "tests/e2e/upgrade_trial/",
   "tests/integration/fleetctl/help_examples_test.ts",
   "tests/e2e/build/compiled_programs_test.ts",
   "tests/integration/updater/settings_run_test.ts",

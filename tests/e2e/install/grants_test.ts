@@ -1,5 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { PERMISSIONS_FILE, readPermissions } from "../../../agent/support/permissions_file.ts";
+import { upgradeGuardScript } from "../../../updater/system_upgrade/trial/guard_script.ts";
 import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 
 const LIST = "/etc/harmony-fleet/allowed-devices";
@@ -88,4 +89,27 @@ Deno.test("install.sh allows exec and ports only when asked, and changes no othe
     for (const options of [["--allow-port=65536"], ["--allow-port=22,80"], ["--allow-exec", "--uninstall"], tooMany]) {
       assertEquals((await world.live(["--from", release, ...options])).code, 64, options[0]);
     }
+  }));
+
+Deno.test("install.sh remembers the trial of upgrades, and uninstalls its guard only between trials", () =>
+  InstallSandbox.use(async (world) => {
+    const release = await world.release("1.0.0");
+    const isOnAfter = async (...options: string[]) => {
+      const { code, err } = await world.live([...firstInstall(world, release), ...options]);
+      assertEquals([code, err], [0, ""]);
+      return "/etc/harmony-fleet/upgrade-trial" in await world.tree();
+    };
+    const results = [await isOnAfter("--upgrade-trial"), await isOnAfter(), await isOnAfter("--no-upgrade-trial")];
+    assertEquals(results, [true, true, false]);
+    assertEquals((await world.live(["--uninstall", "--upgrade-trial"])).code, 64);
+
+    const guard = world.device("/etc/harmony-fleet-upgrade");
+    await world.write(`${guard}/guard.sh`, upgradeGuardScript());
+    await world.write(world.device("/.harmony-fleet-kept/usr/bin/su"), "");
+    await world.write(`${guard}/record`, "state=system-trial\nverdict=pending\n");
+    assertEquals((await world.live(["--uninstall"])).code, 4);
+    await world.write(`${guard}/record`, "state=system-armed\nverdict=installed\n");
+    const { code, err } = await world.live(["--uninstall"]);
+    assertEquals([code, err], [0, ""]);
+    assertEquals(Object.keys(await world.tree()).filter((path) => /fleet-(kept|upgrade)/.test(path)), []);
   }));
