@@ -15,6 +15,7 @@ import { type PackageVersion, without } from "../../updater/system_upgrade/upgra
 /** The packages of a system at one time, and the way back to them. */
 export interface SystemCopy {
   readonly versions: readonly PackageVersion[];
+  readonly isUnfinished?: boolean;
   restore(): void;
 }
 
@@ -57,6 +58,7 @@ export class FakeUpgradeGuard implements UpgradeGuard {
   async finish(): Promise<void> {
     if (!this.isUpgrading) return;
     this.isUpgrading = false;
+    if ((await this.#copySystem()).isUnfinished) return this.beginTrial();
     const brought = await this.#brought();
     if (brought.every(({ name }) => name === SETTINGS_PACKAGE)) await this.drop();
   }
@@ -69,6 +71,11 @@ export class FakeUpgradeGuard implements UpgradeGuard {
   /** Begins the trial of a kept system, as a boot does. */
   beginTrial(): void {
     if (this.kept) this.record = this.#recordWith("verdict=pending");
+  }
+
+  /** Passes the check that follows a failed run of dpkg. The system stays kept for the next boot. */
+  passWithoutBoot(): void {
+    this.record = this.#recordWith("verdict=installed");
   }
 
   async endTrial(end: TrialEnd): Promise<void> {

@@ -41,7 +41,8 @@ export class TrialDevice {
   readonly disk = new MemoryFileSystem();
   readonly guard: FakeUpgradeGuard = new FakeUpgradeGuard(() => {
     const copy = { ...this.installed };
-    return Promise.resolve({ versions: listOf(copy), restore: () => this.installed = copy });
+    const isUnfinished = this.#unfinished.length > 0;
+    return Promise.resolve({ versions: listOf(copy), isUnfinished, restore: () => this.installed = copy });
   });
   installed: Versions = {};
   /** apt's choice. Each archive has 10 MiB. */

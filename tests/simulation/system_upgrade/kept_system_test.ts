@@ -1,5 +1,5 @@
 /** When a task keeps the system, when it drops it, and when it runs without a trial. */
-import { assert, assertEquals, assertFalse } from "@std/assert";
+import { assert, assertEquals, assertFalse, assertStringIncludes } from "@std/assert";
 import { SETTINGS_PACKAGE } from "../../../contracts/devices/settings.ts";
 import { PATHS } from "../../../testing/updater/simulated_machine.ts";
 import { TrialDevice } from "../../../testing/updater/trial_device.ts";
@@ -15,7 +15,10 @@ async function failingTask(device: TrialDevice): Promise<(string | undefined)[]>
 async function afterFailedDpkg(): Promise<TrialDevice> {
   const device = await TrialDevice.create({ first: "2" });
   device.fault = "dpkg";
-  assertEquals([await device.task(), device.boots, device.guard.isUpgrading], ["UpgradeFailed", 0, false]);
+  await device.upgrade();
+  assertEquals(await device.ask(), "rebooting");
+  device.guard.passWithoutBoot();
+  assertEquals([await device.ask(), device.boots], ["UpgradeFailed", 0]);
   assert(device.guard.kept);
   device.fault = undefined;
   return device;
@@ -58,6 +61,28 @@ Deno.test("a task that breaks off and reboots keeps its own reason, unless its p
     device.fault = fault;
     assertEquals([await device.task("outage"), await device.task(), device.boots], ["PackagesUndecided", reason, 2]);
   }
+});
+
+Deno.test("a failed dpkg that the guard undoes without a trial boot is undecided, and its error says both", async () => {
+  const device = await TrialDevice.create({ bad: "2" });
+  device.fault = "dpkg";
+  await device.upgrade();
+  await device.startUpdater();
+  await device.guard.endTrial("fails");
+  assertEquals(await device.ask(), "PackagesUndecided");
+  assertStringIncludes(
+    device.updater.status?.error ?? "",
+    "after UpgradeFailed (a script failed), the upgrade was undone",
+  );
+});
+
+Deno.test("a failed dpkg that has been reported keeps its reason through the trial of a later boot", async () => {
+  const device = await afterFailedDpkg();
+  device.guard.beginTrial();
+  await device.startUpdater();
+  assertEquals([await device.ask(), await device.ask(2)], ["UpgradeFailed", "E_BUSY"]);
+  await device.guard.endTrial("fails");
+  assertEquals([await device.ask(), (await device.report())?.undone?.packages], ["UpgradeFailed", ["first=2"]]);
 });
 
 Deno.test("the system from before a failed dpkg stays the rollback target, even if the trial is turned off", async () => {

@@ -25,6 +25,7 @@ const trialHistory: Decoder<TrialHistory> = object({
   task: optional(object({
     attemptId: shortText,
     trial: oneOfOr(["off", "on", "obstructed"], "obstructed"),
+    awaitsCheck: optional(flag),
     outcome: optional(oneOfOr(["undone", "overdue"], "undone")),
     heldBack: versionList,
     substitutes: versionList,

@@ -126,9 +126,11 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
   async finish(signal: AbortSignal): Promise<void> {
     await this.#compareWithInstalled(afterInstall, signal);
     await this.refresh();
-    if (this.#record?.verdict !== "installed") return;
-    await this.#options.guard.finish(signal);
-    await this.refresh();
+    if (this.#record?.verdict === "installed") {
+      await this.#options.guard.finish(signal);
+      await this.refresh();
+    }
+    if (this.isPending) await this.#store.update((history) => withTaskChange(history, { awaitsCheck: true }));
   }
 
   reviewChoice(choice: AptChoice): Promise<void> {

@@ -13,12 +13,14 @@ import type { AptChoice, Obstacle, PlanDifference } from "../trial_port.ts";
 import { failedResult, hasDoneAllSteps, type TrialResult } from "../trial_result.ts";
 import { isAmong, type PackageVersion, shortList, versionText, without } from "../upgrade_plan.ts";
 import { afterChoice, afterRollback, isRejected, lackingVersions, type UndoneVersion } from "./undone_versions.ts";
-import { isKept, type UpgradeRecord } from "./upgrade_guard.ts";
+import { isKept, trialText, type UpgradeRecord } from "./upgrade_guard.ts";
 
 export interface TrialTask extends PlanDifference {
   readonly attemptId: string;
   /** `off` and `on` say how the task found the switch. `obstructed` is `on`, after an obstacle. */
   readonly trial: "off" | "on" | "obstructed";
+  /** True if the guard has begun to check a failed run of dpkg without a reboot, and that check has not passed. */
+  readonly awaitsCheck?: boolean;
   /** Set if the guard has undone the task, or has taken too long. */
   readonly outcome?: "undone" | "overdue";
 }
@@ -63,6 +65,8 @@ export function withTaskChange(history: TrialHistory, change: Partial<TrialTask>
  * names an earlier one, because it has undone every task since the system was kept.
  */
 export function withVerdict(history: TrialHistory, record: UpgradeRecord | null): TrialHistory {
+  const hasPassedCheck = history.task?.awaitsCheck && record?.verdict === "installed";
+  if (hasPassedCheck) return withTaskChange(history, { awaitsCheck: false });
   if (record === null || isKept(record) || record.task === history.judgedTask) return history;
   const { brought, cause, isSuspect, obstacle, task: judgedTask } = record;
   if (record.verdict === "accepted") return obstacle === undefined ? history : { ...history, judgedTask, obstacle };
@@ -103,21 +107,34 @@ export function judgePackages(
   isOverdue: boolean,
 ): TrialResult {
   const isComplete = hasDoneAllSteps(run);
-  // A task that has failed without a reboot reports that at once, because its trial may be weeks away.
-  if (!isComplete && run.summary.bootIdAfter === undefined) return { kind: "unchanged" };
+  if (!isComplete && !hasFailedIntoTrial(run, history)) return { kind: "unchanged" };
   if (isKept(record)) {
     if (!isOverdue) return { kind: "waiting", detail: "the upgraded packages are on trial" };
     return failedResult("PackagesUndecided", "the packages got no verdict from fleet-upgrade-trial.service");
   }
   const { task } = history;
   if (task?.attemptId !== run.attempt.attemptId) return { kind: "unchanged" };
-  if (task.outcome === "undone") return judgeRollback(history, task, record?.brought ?? []);
+  if (task.outcome === "undone") {
+    const undone = `the upgrade was undone, because ${history.cause ?? UNKNOWN_CAUSE}`;
+    const failure = isComplete ? undefined : run.finding;
+    const problem = failure ? `after ${failure.reason} (${trialText(failure.error)}), ${undone}` : undone;
+    return judgeRollback(problem, history, record?.brought ?? []);
+  }
   if (!isComplete) return { kind: "unchanged" };
   // An obstacle that the task did not meet itself has stopped a rollback.
   if (record?.task === task.attemptId && record.obstacle !== undefined && task.trial !== "obstructed") {
     return failedResult("PackagesUndecided", `the upgrade failed its trial, and was not undone: ${record.cause}`);
   }
   return judgeHoldingBack(history, task);
+}
+
+/**
+ * Whether a verdict follows right after a task's failure. Otherwise the failure is final, because the next boot may be
+ * weeks away. A task is `Interrupted` when the device goes down.
+ */
+function hasFailedIntoTrial({ finding, phase, summary }: LedgerRun, { task }: TrialHistory): boolean {
+  if (phase !== "failed") return false;
+  return summary.bootIdAfter !== undefined || finding?.reason === "Interrupted" || task?.awaitsCheck === true;
 }
 
 function judgeHoldingBack({ obstacle, rejectionCause = UNKNOWN_CAUSE }: TrialHistory, task: TrialTask): TrialResult {
@@ -131,12 +148,11 @@ function judgeHoldingBack({ obstacle, rejectionCause = UNKNOWN_CAUSE }: TrialHis
 }
 
 function judgeRollback(
-  { cause = UNKNOWN_CAUSE, versions }: TrialHistory,
-  { heldBack }: TrialTask,
+  undone: string,
+  { task, versions }: TrialHistory,
   brought: readonly PackageVersion[],
 ): TrialResult {
-  const undone = `the upgrade was undone, because ${cause}`;
-  const rejected = versions.filter(isRejected).filter(isAmong([...brought, ...heldBack]));
+  const rejected = versions.filter(isRejected).filter(isAmong([...brought, ...task?.heldBack ?? []]));
   if (rejected.length === 0) return failedResult("PackagesUndecided", naming(undone, brought));
   const error = naming(`${undone}; rejected`, rejected);
   const others = without(brought, rejected);
