@@ -1,10 +1,11 @@
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_statuses.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { HELD_BACK_TRIAL } from "../../testing/samples/fleet_documents.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { LiveFleet } from "../model/live_fleet.ts";
 import { Visit } from "../model/visit.ts";
@@ -99,4 +100,16 @@ Deno.test("the devices are sorted by site, and again when a device moves to anot
     stop.abort();
     await running;
   }
+});
+
+Deno.test("the device list finds the devices that have undone packages, or cannot use their trial", async () => {
+  const live = await shop();
+  const { obstacle, undone } = HELD_BACK_TRIAL;
+  for (const [name, upgradeTrial] of Object.entries({ "shop-a": { undone }, "shop-b": { obstacle }, "shop-c": {} })) {
+    const device = live.view.devices.get(name);
+    assert(device !== undefined);
+    live.view.putDevice(name, { ...device, status: sampleDeviceStatus({ upgradeTrial }) });
+  }
+  assertEquals((await listed(live, "finding=PackagesUndone")).names, ["shop-a"]);
+  assertEquals((await listed(live, "finding=UpgradeTrialUnavailable")).names, ["shop-b"]);
 });
