@@ -17,10 +17,11 @@ export const CURRENT_SYSTEMS = ["debian-12", "debian-13"] as const;
 /** Systems that containers run: the oldest one has what the others no longer show, and testing has what comes next. */
 export const LAB_SYSTEMS = ["debian-11", ...CURRENT_SYSTEMS, "debian-testing"] as const;
 const ARM_SYSTEMS = ["debian-12-arm64", "raspberry-pi"] as const;
+const VM_ONLY_SYSTEMS = ["debian-12-grub", ...ARM_SYSTEMS] as const;
 /** Systems that virtual machines run: those of another architecture cost them no more than their own. */
-export const VM_SYSTEMS = [...CURRENT_SYSTEMS, ...ARM_SYSTEMS] as const;
+export const VM_SYSTEMS = [...CURRENT_SYSTEMS, ...VM_ONLY_SYSTEMS] as const;
 /** Every system, in the order in which people see them. */
-export const ALL_SYSTEMS = [...LAB_SYSTEMS, ...ARM_SYSTEMS] as const;
+export const ALL_SYSTEMS = [...LAB_SYSTEMS, ...VM_ONLY_SYSTEMS] as const;
 /** One of {@link ALL_SYSTEMS}. */
 export type LabSystem = (typeof ALL_SYSTEMS)[number];
 
@@ -29,6 +30,7 @@ const SUITES: Readonly<Record<LabSystem, string>> = {
   "debian-12": "bookworm",
   "debian-13": "trixie",
   "debian-testing": "testing",
+  "debian-12-grub": "bookworm",
   "debian-12-arm64": "bookworm",
   "raspberry-pi": "trixie",
 };
@@ -187,6 +189,7 @@ export async function ensureImage(system: LabSystem, say: (line: string) => void
  * @param packages Packages beside the essential ones
  * @param work The folder
  * @param variant `extract` only unpacks the packages and their dependencies, without the essential ones
+ * @param hooks Shell scripts that mmdebstrap runs once the packages are installed, with the root in `$1`
  * @throws {Error} when it cannot be made
  */
 export async function bootstrap(
@@ -194,6 +197,7 @@ export async function bootstrap(
   packages: readonly string[],
   work: string,
   variant: "minbase" | "extract" = "minbase",
+  hooks: readonly string[] = [],
 ): Promise<void> {
   const suite = SUITES[system];
   const { text, extension } = await debianSources(suite);
@@ -205,6 +209,7 @@ export async function bootstrap(
     ...["mmdebstrap", `--variant=${variant}`, `--architectures=${architecture}`, `--include=${packages.join(",")}`],
     // Scenarios offer the firmware package again, as a newer version.
     ...(isPi ? ["--skip=cleanup/apt/cache"] : []),
+    ...hooks.map((hook) => `--customize-hook=${hook}`),
     ...await expiryOptions(),
     ...[suite, `${work}/root`, sources],
   ]);

@@ -77,7 +77,7 @@ export class VmDevice extends Device {
 
   /** Chooses what to boot, each time the machine is switched on. */
   protected load(): Promise<VmBoot> {
-    return Promise.resolve({ kernel: vmImage(this.system).kernel });
+    return Promise.resolve(this.system === "debian-12-grub" ? {} : { kernel: vmImage(this.system).kernel });
   }
 
   override get isOn(): boolean {
@@ -98,16 +98,14 @@ export class VmDevice extends Device {
   }
 
   override async boot(): Promise<void> {
-    await this.#switchOn();
+    await this.switchOn();
     await waitUntil(
       "the machine to boot",
       async () => {
         if (this.#keeper === null) {
-          const said = (await Deno.readTextFile(`${this.directory}/console.log`)).trimEnd().split("\n").slice(
-            -LAST_LINES,
-          );
+          const said = (await this.readConsole()).trimEnd().split("\n").slice(-LAST_LINES);
           if (!said.at(-1)?.includes(PORT_TAKEN)) throw new Error(`Cannot boot the machine: ${said.join("\n")}`);
-          await this.#switchOn();
+          await this.switchOn();
         }
         const { stdout } = await this.#run(["systemctl", "is-system-running"], PROBE_TIMEOUT_MS);
         return /^(?:initializing|starting|running|degraded)$/.test(stdout.trim());
@@ -118,7 +116,13 @@ export class VmDevice extends Device {
     if (this.#sent.size === 0) await this.refresh();
   }
 
-  async #switchOn(): Promise<void> {
+  /** What the machine has written to its serial console, in all of its boots. */
+  readConsole(): Promise<string> {
+    return Deno.readTextFile(`${this.directory}/console.log`);
+  }
+
+  /** Starts the machine. Unlike {@link boot}, it does not wait for the machine's shell, which needs the network. */
+  async switchOn(): Promise<void> {
     const boot = await this.load();
     for (const name of ["shell", "updater", "files"] as const) this.#ports[name] = freePort();
     const log = await Deno.open(`${this.directory}/console.log`, { create: true, append: true });

@@ -10,7 +10,8 @@ import type { Architecture } from "../../contracts/core/formats.ts";
 
 /** What a boot loader would choose. */
 export interface VmBoot {
-  readonly kernel: string;
+  /** Default: the firmware starts the boot loader on the disk. */
+  readonly kernel?: string;
   readonly initrd?: string;
   /** Default: the whole disk is the root. */
   readonly commandLine?: string;
@@ -30,6 +31,8 @@ export interface VmParts extends VmBoot {
 interface Board {
   readonly program: string;
   readonly words: readonly string[];
+  /** The firmware that starts a given kernel, if not qemu's usual one. It cannot boot from a disk. */
+  readonly kernelFirmware?: string;
   readonly cpu: string;
   /** Name of the first serial line. */
   readonly console: string;
@@ -40,7 +43,8 @@ const BOARDS: Readonly<Record<Architecture, Board>> = {
   // qemu's usual firmware waits for a timer, on a busy machine now and then for ever (one of 25 boots): this one does not.
   x86_64: {
     program: "qemu-system-x86_64",
-    words: ["-machine", "q35", "-bios", "qboot.rom"],
+    words: ["-machine", "q35"],
+    kernelFirmware: "qboot.rom",
     cpu: "Nehalem,+rdrand",
     console: "ttyS0",
   },
@@ -56,20 +60,35 @@ export function emulatorOf(arch: Architecture): string {
   return BOARDS[arch].program;
 }
 
+/** The options that the kernel of every machine needs. */
+export function kernelOptions(arch: Architecture): string {
+  // Nothing on the machine looks for its devices, and not every kernel has the bus of the network built in.
+  return `console=${BOARDS[arch].console} net.ifnames=0 mitigations=off panic=-1 quiet ` +
+    "systemd.show_status=no modules_load=virtio_pci " +
+    // On a busy host, a Pi's udev takes longer than the usual 90 s to find the boot partition, which means emergency mode.
+    "systemd.default_device_timeout_sec=1800";
+}
+
+function bootWords({ arch, kernel, initrd, commandLine = "root=/dev/nvme0n1 rw" }: VmParts): string[] {
+  // The BIOS gets no menu and no unused controller to wait for.
+  if (kernel === undefined) return ["-boot", "menu=off", "-machine", "sata=off,smm=off,i8042=off"];
+  const { kernelFirmware } = BOARDS[arch];
+  return [
+    ...(kernelFirmware === undefined ? [] : ["-bios", kernelFirmware]),
+    ...(initrd === undefined ? [] : ["-initrd", initrd]),
+    ...["-kernel", kernel, "-append", `${commandLine} ${kernelOptions(arch)}`],
+  ];
+}
+
 /**
  * The command that switches a machine on.
  *
  * @param parts Disk, kernel, ports
  */
 export function machineCommand(parts: VmParts): string[] {
-  const { arch, disk, kernel, initrd, ports, commandLine = "root=/dev/nvme0n1 rw" } = parts;
-  const { program, words, cpu, console } = BOARDS[arch];
+  const { arch, disk, ports } = parts;
+  const { program, words, cpu } = BOARDS[arch];
   const forwards = ports.map(([here, there]) => `hostfwd=tcp:127.0.0.1:${here}-:${there}`);
-  // Nothing on the machine looks for its devices, and not every kernel has the bus of the network built in.
-  const kernelLine = `${commandLine} console=${console} net.ifnames=0 mitigations=off panic=-1 quiet ` +
-    "systemd.show_status=no modules_load=virtio_pci " +
-    // On a busy host, a Pi's udev takes longer than the usual 90 s to find the boot partition, which means emergency mode.
-    "systemd.default_device_timeout_sec=1800";
   return [
     program,
     ...["-accel", "tcg,thread=multi", ...words, "-cpu", parts.cpu ?? cpu, "-smp", PROCESSORS, "-m", `${MEMORY_MIB}`],
@@ -77,7 +96,6 @@ export function machineCommand(parts: VmParts): string[] {
     ...["-drive", `file=${disk},if=none,id=disk,format=raw,cache=writeback`],
     ...["-device", "nvme,drive=disk,serial=1", "-device", "virtio-rng-pci"],
     ...["-netdev", ["user,id=net", ...forwards].join(","), "-device", "virtio-net-pci,netdev=net,romfile="],
-    ...(initrd === undefined ? [] : ["-initrd", initrd]),
-    ...["-kernel", kernel, "-append", kernelLine],
+    ...bootWords(parts),
   ];
 }

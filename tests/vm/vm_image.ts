@@ -1,6 +1,6 @@
 /**
- * Disks of the devices that are virtual machines: made once per system, with the system's own kernel, which starts from
- * the disk without an initial ramdisk. Units that no device here needs are masked, since an emulated processor is slow.
+ * Disks of the devices that are virtual machines: made once per system, with the system's own kernel, which most systems
+ * start without an initial ramdisk. Units that no device here needs are masked, since an emulated processor is slow.
  *
  * @module
  */
@@ -10,6 +10,7 @@ import { moveIntoCache } from "../../testing/builds/move_into_cache.ts";
 import { runProgram } from "../../testing/run_program.ts";
 import { BASE_PACKAGES, bootstrap, type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { labCache, makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
+import { GRUB_RECIPE, writeGrubDisk } from "./grub/disk.ts";
 import { CARD_RECIPE, writeCard } from "./raspberry_pi/card.ts";
 
 /** Ports on which a device lets this machine in. */
@@ -85,6 +86,8 @@ interface Recipe {
   readonly packages: readonly string[];
   readonly files: Readonly<Record<string, string>>;
   readonly masked: readonly string[];
+  /** Scripts for {@link bootstrap}. */
+  readonly hooks?: readonly string[];
 }
 
 /** Adds Debian 12's rootless Podman, with the configuration that its packages bring. */
@@ -106,6 +109,14 @@ function withPodman({ packages, files, masked }: Recipe): Recipe {
 }
 
 function recipeOf(system: LabSystem): Recipe {
+  if (system === "debian-12-grub") {
+    return {
+      ...GRUB_RECIPE,
+      packages: [...PACKAGES, ...GRUB_RECIPE.packages],
+      files: { ...FILES, ...GRUB_RECIPE.files },
+      masked: MASKED,
+    };
+  }
   if (system !== "raspberry-pi") {
     const kernel = `linux-image-cloud-${DEB_ARCHITECTURES[systemArchitecture(system)]}`;
     const recipe = { packages: [...PACKAGES, kernel], files: FILES, masked: MASKED };
@@ -157,13 +168,14 @@ export async function ensureVmImage(system: LabSystem, say: (line: string) => vo
   const recipe = recipeOf(system);
   const work = await makeRunFolder();
   try {
-    await bootstrap(system, recipe.packages, work);
+    await bootstrap(system, recipe.packages, work, "minbase", recipe.hooks);
     await configure(`${work}/root`, recipe);
     await Deno.mkdir(`${work}/made`);
     const made = await Deno.create(`${work}/made/disk.img`);
     await made.truncate(DISK_BYTES);
     made.close();
     if (system === "raspberry-pi") await writeCard(`${work}/root`, `${work}/made`);
+    else if (system === "debian-12-grub") await writeGrubDisk(`${work}/root`, `${work}/made`);
     else {
       await takeKernel(`${work}/root/boot`, `${work}/made/vmlinuz`);
       await runProgram("mkfs.ext4", ["-q", "-d", `${work}/root`, `${work}/made/disk.img`]);

@@ -5,6 +5,7 @@
  */
 import { type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { hasTool, NOT_ASKED_FOR } from "../lab/lab_machine.ts";
+import { GRUB_TOOLS } from "./grub/disk.ts";
 import { CARD_TOOLS } from "./raspberry_pi/card.ts";
 import { emulatorOf } from "./vm_hardware.ts";
 import { hasVmImage } from "./vm_image.ts";
@@ -24,7 +25,8 @@ export function vmMachineProblem(systems: readonly LabSystem[]): string | undefi
   if (Deno.uid() !== 0) return "needs root";
   const emulators = systems.map((system) => emulatorOf(systemArchitecture(system)));
   const cardTools = systems.includes("raspberry-pi") ? CARD_TOOLS : [];
-  const missing = [...new Set([...emulators, ...TOOLS, ...cardTools])].filter((tool) => !hasTool(tool));
+  const grubTools = systems.includes("debian-12-grub") ? GRUB_TOOLS : [];
+  const missing = [...new Set([...emulators, ...TOOLS, ...cardTools, ...grubTools])].filter((tool) => !hasTool(tool));
   if (missing.length > 0) {
     return `needs ${
       missing.join(", ")

@@ -13,6 +13,7 @@ import { POWER_CUTS } from "../lab/scenarios/power_cuts.ts";
 import { SYSTEM_UPGRADES } from "../lab/scenarios/system_upgrades.ts";
 import { UPGRADES } from "../lab/scenarios/upgrades.ts";
 import { withApt } from "../lab/system_upgrade_lab.ts";
+import { KERNEL_TRIAL } from "./grub/kernel_trial.ts";
 import { KERNEL_LOG } from "./kernel_log.ts";
 import { FAULT_SCENARIOS } from "./raspberry_pi/faults.ts";
 import { KERNEL_SCENARIOS } from "./raspberry_pi/kernel_upgrades.ts";
@@ -76,6 +77,7 @@ export const VM_SCENARIOS: readonly Scenario[] = [
   oneOfEach,
   STOCK_PODMAN,
   KERNEL_LOG,
+  KERNEL_TRIAL,
   ...POWER_CUTS,
   ...PI_SCENARIOS.map((scenario): Scenario => ({ ...scenario, system: "raspberry-pi" })),
 ].map(onMachines);
