@@ -5,13 +5,13 @@ import { systemClock } from "../../lib/deadline.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { importFrom } from "../../testing/builds/earlier_release.ts";
 import { PATHS } from "../../testing/updater/simulated_machine.ts";
-import { TrialDevice } from "../../testing/updater/trial_device.ts";
+import { UpgradingDevice } from "../../testing/updater/upgrading_device.ts";
 import { EIGHTH_RELEASE, testWithRelease } from "./kept_releases.ts";
 
 testWithRelease(
   "its updater opens the files of a device with rejected packages, and reports a failure",
   async (release) => {
-    const device = await TrialDevice.create({ bad: "2" });
+    const device = await UpgradingDevice.create({ bad: "2" });
     await device.task("fails");
     assertEquals(await device.task("fails"), "PackagesRejected");
     const { status } = device.updater;

@@ -2,18 +2,19 @@
 import { assert, assertEquals, assertFalse, assertStringIncludes } from "@std/assert";
 import { SETTINGS_PACKAGE } from "../../../contracts/devices/settings.ts";
 import { PATHS } from "../../../testing/updater/simulated_machine.ts";
-import { TrialDevice } from "../../../testing/updater/trial_device.ts";
+import { UpgradingDevice } from "../../../testing/updater/upgrading_device.ts";
+import { VERDICT_WAIT_MS } from "../../../updater/system_upgrade/guard_verdicts.ts";
 
 const KERNEL = "linux-image-6.1.0-30-amd64";
 
 /** Runs a task whose trial would fail, and returns its reason and its obstacle. */
-async function failingTask(device: TrialDevice): Promise<(string | undefined)[]> {
+async function failingTask(device: UpgradingDevice): Promise<(string | undefined)[]> {
   return [await device.task("fails"), (await device.report())?.obstacle?.reason];
 }
 
 /** A device that still keeps its system, because dpkg has failed. */
-async function afterFailedDpkg(): Promise<TrialDevice> {
-  const device = await TrialDevice.create({ first: "2" });
+async function afterFailedDpkg(): Promise<UpgradingDevice> {
+  const device = await UpgradingDevice.create({ first: "2" });
   device.fault = "dpkg";
   await device.upgrade();
   assertEquals(await device.ask(), "rebooting");
@@ -25,7 +26,7 @@ async function afterFailedDpkg(): Promise<TrialDevice> {
 }
 
 Deno.test("a device whose trial is off runs no guard and stores nothing, and a grant counts from the next task", async () => {
-  const device = await TrialDevice.create({ [SETTINGS_PACKAGE]: "7", good: "2" });
+  const device = await UpgradingDevice.create({ [SETTINGS_PACKAGE]: "7", good: "2" });
   device.guard.isOn = false;
   device.onDpkg = () => device.guard.isOn = true;
   assertEquals([await device.task("fails"), device.guard.record], ["Upgraded", null]);
@@ -35,13 +36,13 @@ Deno.test("a device whose trial is off runs no guard and stores nothing, and a g
 });
 
 Deno.test("the system is kept before the settings' run, and settings that turn the trial off do not end it", async () => {
-  const device = await TrialDevice.create({ [SETTINGS_PACKAGE]: "7", bad: "2" });
+  const device = await UpgradingDevice.create({ [SETTINGS_PACKAGE]: "7", bad: "2" });
   device.onDpkg = () => device.guard.isOn = false;
   assertEquals([await device.task("fails"), device.packages], ["PackagesUndecided", ""]);
 });
 
 Deno.test("the system is kept before undecided settings are tried again, and forgotten if no patch follows", async () => {
-  const device = await TrialDevice.create({});
+  const device = await UpgradingDevice.create({});
   device.settingsRecord = { verdict: "undecided", version: "7", cause: "NATS was down" };
   device.onDpkg = () => assert(device.guard.kept);
   await device.upgrade();
@@ -49,7 +50,7 @@ Deno.test("the system is kept before undecided settings are tried again, and for
 });
 
 Deno.test("a task with nothing to do keeps nothing, and a failed download leaves nothing kept", async () => {
-  const device = await TrialDevice.create({});
+  const device = await UpgradingDevice.create({});
   assertEquals([await device.task(), device.guard.record], ["NothingToDo", null]);
   Object.assign(device, { offered: { good: "2" }, fault: "download" });
   assertEquals([await device.task(), device.guard.kept, device.boots], ["DownloadFailed", undefined, 0]);
@@ -57,14 +58,14 @@ Deno.test("a task with nothing to do keeps nothing, and a failed download leaves
 
 Deno.test("a task that breaks off and reboots keeps its own reason, unless its packages are undone", async () => {
   for (const [fault, reason] of [["script", "UpgradeFailed"], ["power cut", "Interrupted"]] as const) {
-    const device = await TrialDevice.create({ good: "2" });
+    const device = await UpgradingDevice.create({ good: "2" });
     device.fault = fault;
     assertEquals([await device.task("outage"), await device.task(), device.boots], ["PackagesUndecided", reason, 2]);
   }
 });
 
 Deno.test("a failed dpkg that the guard undoes without a trial boot is undecided, and its error says both", async () => {
-  const device = await TrialDevice.create({ bad: "2" });
+  const device = await UpgradingDevice.create({ bad: "2" });
   device.fault = "dpkg";
   await device.upgrade();
   await device.startUpdater();
@@ -85,6 +86,16 @@ Deno.test("a failed dpkg that has been reported keeps its reason through the tri
   assertEquals([await device.ask(), (await device.report())?.undone?.packages], ["UpgradeFailed", ["first=2"]]);
 });
 
+Deno.test("a task whose apt was stopped waits for a boot, and is Interrupted if none comes", async () => {
+  const device = await UpgradingDevice.create({ good: "2" });
+  device.fault = "signal";
+  assertEquals(await device.task(), "rebooting");
+  device.elapsedMs += VERDICT_WAIT_MS;
+  assertEquals([await device.ask(), await device.ask()], ["Interrupted", "Interrupted"]);
+  device.fault = undefined;
+  assertEquals(await device.task(), "Rebooted");
+});
+
 Deno.test("the system from before a failed dpkg stays the rollback target, even if the trial is turned off", async () => {
   for (const isOn of [true, false]) {
     const device = await afterFailedDpkg();
@@ -103,7 +114,7 @@ Deno.test("a kept system never causes DiskFull", async () => {
     [305, "DiskFull", "TooLittleSpace"],
   ] as const;
   for (const [freeMib, ...outcome] of outcomes) {
-    const device = await TrialDevice.create({ good: "2" });
+    const device = await UpgradingDevice.create({ good: "2" });
     device.rootFreeMib = freeMib;
     assertEquals(await failingTask(device), outcome, `${freeMib} MiB`);
   }
@@ -113,7 +124,7 @@ Deno.test("a kept system never causes DiskFull", async () => {
 });
 
 Deno.test("room for a kernel is made before the settings' run keeps the system", async () => {
-  const device = await TrialDevice.create({ [SETTINGS_PACKAGE]: "7", [KERNEL]: "2" });
+  const device = await UpgradingDevice.create({ [SETTINGS_PACKAGE]: "7", [KERNEL]: "2" });
   device.bootFreeMib = 10;
   assertEquals(await failingTask(device), ["PackagesUndecided", undefined]);
 });
@@ -126,13 +137,13 @@ Deno.test("a kept system is dropped, and not replaced, if one of its kernels mus
 });
 
 Deno.test("old kernels stay during a trial, and the next task removes them", async () => {
-  const device = await TrialDevice.create({ [KERNEL]: "2" });
+  const device = await UpgradingDevice.create({ [KERNEL]: "2" });
   assertEquals([await device.task(), device.kernelRemovals], ["Upgraded", 1]);
   assertEquals([await device.task(), device.kernelRemovals], ["NothingToDo", 2]);
 });
 
 Deno.test("a point release has a trial, and a new release has none", async () => {
-  const device = await TrialDevice.create({ "base-files": "12.4+deb12u12" });
+  const device = await UpgradingDevice.create({ "base-files": "12.4+deb12u12" });
   device.installed["base-files"] = "12.4+deb12u11";
   assertEquals(await failingTask(device), ["PackagesUndecided", undefined]);
   device.offered = { [SETTINGS_PACKAGE]: "7", "base-files": "13.8" };
@@ -141,7 +152,7 @@ Deno.test("a point release has a trial, and a new release has none", async () =>
 
 Deno.test("an obstacle of the guard blocks no patch, and is reported until a system is kept again", async () => {
   for (const obstacle of ["RaspberryPi", "GuardFailed"] as const) {
-    const device = await TrialDevice.create({ good: "2" });
+    const device = await UpgradingDevice.create({ good: "2" });
     device.guard.obstacle = obstacle;
     assertEquals(await failingTask(device), ["Upgraded", obstacle]);
     assertEquals(await failingTask(device), ["NothingToDo", obstacle]);

@@ -4,18 +4,20 @@ import { SETTINGS_PACKAGE } from "../../../contracts/devices/settings.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { countingGate, killingGate } from "../../../testing/updater/killing_gate.ts";
 import { PATHS } from "../../../testing/updater/simulated_machine.ts";
-import { TrialDevice } from "../../../testing/updater/trial_device.ts";
+import { UpgradingDevice } from "../../../testing/updater/upgrading_device.ts";
 import { VERDICT_WAIT_MS } from "../../../updater/system_upgrade/guard_verdicts.ts";
 
 /** A device on which these versions have failed two trials. */
-async function afterTwoFailures(offered: TrialDevice["offered"] = { bad: "2", good: "2" }): Promise<TrialDevice> {
-  const device = await TrialDevice.create(offered);
+async function afterTwoFailures(
+  offered: UpgradingDevice["offered"] = { bad: "2", good: "2" },
+): Promise<UpgradingDevice> {
+  const device = await UpgradingDevice.create(offered);
   assertEquals([await device.task("fails"), await device.task("fails")], ["PackagesUndecided", "PackagesRejected"]);
   return device;
 }
 
 Deno.test("a task's result and the next task wait for the verdicts on both packages and settings", async () => {
-  const device = await TrialDevice.create({ good: "2" });
+  const device = await UpgradingDevice.create({ good: "2" });
   await device.upgrade();
   assertEquals([await device.ask(), await device.ask(2)], ["rebooting", "E_BUSY"]);
   device.settingsRecord = { verdict: "pending", version: "7", cause: "none" };
@@ -47,7 +49,7 @@ Deno.test("rejected versions fail every task and let other patches in, until a f
 });
 
 Deno.test("outages reject nothing, and one failure counts once however often the updater restarts", async () => {
-  const device = await TrialDevice.create({ good: "2" });
+  const device = await UpgradingDevice.create({ good: "2" });
   for (const end of ["outage", "outage", "fails", "outage"] as const) {
     assertEquals(await device.task(end), "PackagesUndecided");
     await device.startUpdater();
@@ -75,7 +77,7 @@ Deno.test("a source that is skipped once lifts no rejection, but one that stays 
 });
 
 Deno.test("a task without a trial holds back every undone version, until the trial is turned off", async () => {
-  const device = await TrialDevice.create({ bad: "2" });
+  const device = await UpgradingDevice.create({ bad: "2" });
   await device.task("outage");
   device.guard.obstacle = "UsrNotSwappable";
   device.offered["other"] = "2";
@@ -101,7 +103,7 @@ Deno.test("settings get a rejected dependency only in a task that has a trial", 
 
 Deno.test("the packages' reason wins over undecided settings, but does not hide rejected ones", async () => {
   for (const [verdict, reason] of [["undecided", "PackagesUndecided"], ["rejected", "SettingsRejected"]] as const) {
-    const device = await TrialDevice.create({ bad: "2" });
+    const device = await UpgradingDevice.create({ bad: "2" });
     await device.upgrade();
     device.settingsRecord = { verdict, version: "7", cause: "a check failed" };
     await device.guard.endTrial("fails");
@@ -111,13 +113,13 @@ Deno.test("the packages' reason wins over undecided settings, but does not hide 
 });
 
 Deno.test("a task fails if its packages fail their trial and cannot be undone", async () => {
-  const device = await TrialDevice.create({ bad: "2" });
+  const device = await UpgradingDevice.create({ bad: "2" });
   assertEquals(await device.task("stuck"), "PackagesUndecided");
   assertEquals(await device.report(), { obstacle: { reason: "GuardFailed", detail: "/boot is full" } });
 });
 
 Deno.test("a guard without a verdict fails the task after an hour, and turning the trial off frees the device", async () => {
-  const device = await TrialDevice.create({ good: "2" });
+  const device = await UpgradingDevice.create({ good: "2" });
   await device.upgrade();
   device.elapsedMs += VERDICT_WAIT_MS - 1;
   assertEquals(await device.ask(), "rebooting");
@@ -128,7 +130,7 @@ Deno.test("a guard without a verdict fails the task after an hour, and turning t
 });
 
 Deno.test("a rejection on a full disk is reported at once, and stored when there is room", async () => {
-  const device = await TrialDevice.create({ bad: "2" });
+  const device = await UpgradingDevice.create({ bad: "2" });
   await device.task("fails");
   await device.upgrade();
   device.disk.setFreeBlocks(0);

@@ -130,11 +130,13 @@ export function judgePackages(
 
 /**
  * Whether a verdict follows right after a task's failure. Otherwise the failure is final, because the next boot may be
- * weeks away. A task is `Interrupted` when the device goes down.
+ * weeks away.
  */
 function hasFailedIntoTrial({ finding, phase, summary }: LedgerRun, { task }: TrialHistory): boolean {
   if (phase !== "failed") return false;
-  return summary.bootIdAfter !== undefined || finding?.reason === "Interrupted" || task?.awaitsCheck === true;
+  if (summary.bootIdAfter !== undefined || task?.awaitsCheck) return true;
+  // An interruption is usually a shutdown. If no boot follows in time, someone has only stopped apt.
+  return finding?.reason === "Interrupted" && task?.outcome !== "overdue";
 }
 
 function judgeHoldingBack({ obstacle, rejectionCause = UNKNOWN_CAUSE }: TrialHistory, task: TrialTask): TrialResult {

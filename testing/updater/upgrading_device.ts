@@ -37,7 +37,7 @@ function listOf(versions: Versions): PackageVersion[] {
   return Object.entries(versions).map(([name, version]) => ({ name, version }));
 }
 
-export class TrialDevice {
+export class UpgradingDevice {
   readonly disk = new MemoryFileSystem();
   readonly guard: FakeUpgradeGuard = new FakeUpgradeGuard(() => {
     const copy = { ...this.installed };
@@ -52,7 +52,7 @@ export class TrialDevice {
   settingsRecord: GuardRecord | null = null;
   sources: SourceProblems = {};
   /** What goes wrong in a task. `script` leaves every package finished, and `dpkg` does not. */
-  fault: "download" | "script" | "dpkg" | "power cut" | undefined;
+  fault: "download" | "script" | "dpkg" | "power cut" | "signal" | undefined;
   /** Free MiB on `/`, of which a kept system takes 30. */
   rootFreeMib = 10_000;
   /** Free MiB on `/boot`. A kernel needs 44, and removing the spare one frees 50. */
@@ -68,8 +68,8 @@ export class TrialDevice {
   #tasks = 0;
   #goesDown = Promise.withResolvers<"down">();
 
-  static async create(offered: Versions): Promise<TrialDevice> {
-    const device = new TrialDevice();
+  static async create(offered: Versions): Promise<UpgradingDevice> {
+    const device = new UpgradingDevice();
     device.offered = offered;
     await device.disk.makeDirectory(PATHS.stateDirectory, 0o700);
     await device.startUpdater();
@@ -146,6 +146,9 @@ export class TrialDevice {
     for (const { name, version } of versions) this.installed[name] = version;
     this.#unfinished = this.fault === "dpkg" ? versions.map(({ name }) => name) : [];
     if (this.fault === "power cut") return this.#goDown();
+    if (this.fault === "signal") {
+      return Promise.resolve({ ok: false, failure: upgradeFailure("Interrupted", "SIGTERM") });
+    }
     if (this.fault !== "dpkg" && this.fault !== "script") return ok(undefined);
     return Promise.resolve({ ok: false, failure: upgradeFailure("UpgradeFailed", "a script failed") });
   }
