@@ -66,7 +66,8 @@ async function simulatePatches(
 
   // apt must be able to unpack a half-installed version again.
   const pins = without(trial.versionsToHold, installed.value);
-  const heldBack = pins.filter(isAmong(planned));
+  // A skipped source hides its versions from this plan, but may still offer them to the devices that follow a canary.
+  const heldBack = pins.filter(isAmong([...planned, ...trial.lackingVersions]));
   if (heldBack.length === 0) return unpinned;
   const pinned = await simulateWithout(pins);
   if (pinned.ok) {

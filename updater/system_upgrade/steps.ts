@@ -133,6 +133,8 @@ async function checkHost(context: StepContext, attemptId: string, signal: AbortS
   // Report pending work if the boot fallback is active, even if no package is unfinished. Someone may have finished the
   // packages by hand, and the upgrade must continue in order to release the fallback.
   if (unfinished.length === 0 && !isOnFallback) return { kind: "HostChecked", pending: false };
+  // A change of release has broken off. `base-files` is among its first packages, so no plan would show the change again.
+  if (trial?.lastObstacle?.reason === "ReleaseChange") await trial.giveUp(trial.lastObstacle, signal);
   await keepIfRoom(context, signal);
   return { kind: "HostChecked", pending: true, fallback: await fallback.activate(signal) };
 }

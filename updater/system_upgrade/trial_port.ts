@@ -37,6 +37,10 @@ export interface TrialSteps {
   readonly hasUndoneVersions: boolean;
   /** The rejected versions. In a task without a trial, all undone versions. */
   readonly versionsToHold: readonly PackageVersion[];
+  /** The undone versions that the device lacks, and that apt wanted when its choice last counted. */
+  readonly lackingVersions: readonly PackageVersion[];
+  /** The latest obstacle, of this task or an earlier one. It stays until a system is kept again. */
+  readonly lastObstacle: Obstacle | undefined;
   /** Begins a task, and reads whether the trial is turned on. */
   begin(attemptId: string, signal: AbortSignal): Promise<void>;
   /** Whether a system is kept, for a trial that is under way or begins at the next boot. */

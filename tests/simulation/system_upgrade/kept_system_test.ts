@@ -161,3 +161,14 @@ Deno.test("an obstacle of the guard blocks no patch, and is reported until a sys
     assertEquals(await failingTask(device), ["PackagesUndecided", undefined]);
   }
 });
+
+Deno.test("the task that completes a change of release has no trial either, and the next one has", async () => {
+  const device = await UpgradingDevice.create({ "base-files": "13.8" });
+  device.fault = "dpkg";
+  assertEquals(await failingTask(device), ["UpgradeFailed", "ReleaseChange"]);
+  device.fault = undefined;
+  device.offered["systemd"] = "257";
+  assertEquals(await failingTask(device), ["Upgraded", "ReleaseChange"]);
+  device.offered["bad"] = "2";
+  assertEquals(await failingTask(device), ["PackagesUndecided", undefined]);
+});

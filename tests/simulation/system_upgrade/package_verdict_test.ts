@@ -168,3 +168,10 @@ for (const [obstacle, reason] of [[undefined, "PackagesRejected"], ["TooLittleSp
     for (const { index } of writes) assertEquals(await runWith(killingGate(index)), [reason, "other=2"], `${index}`);
   });
 }
+
+Deno.test("a canary does not pass because it has once skipped the source of its rejected version", async () => {
+  const device = await afterTwoFailures({ bad: "2" });
+  Object.assign(device, { sources: { skippedSources: ["vendor (gone)"] }, offered: { other: "2" } });
+  assertEquals([await device.task(), device.packages], ["PackagesRejected", "other=2"]);
+  assertEquals([await device.task(), await device.report()], ["SourcesSkipped", {}]);
+});

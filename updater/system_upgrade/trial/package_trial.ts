@@ -13,7 +13,7 @@ import type { TrialResult } from "../trial_result.ts";
 import type { PackageVersion } from "../upgrade_plan.ts";
 import { HistoryStore, type HistoryStoreOptions } from "./history_store.ts";
 import { judgePackages, reportOf, withChoice, withNewTask, withTaskChange, withVerdict } from "./trial_history.ts";
-import { afterAcceptance, afterInstall, versionsToHold } from "./undone_versions.ts";
+import { afterAcceptance, afterInstall, lackingVersions, versionsToHold } from "./undone_versions.ts";
 import { isKept, trialText, type UpgradeGuard, type UpgradeRecord } from "./upgrade_guard.ts";
 
 interface PackageTrialOptions extends HistoryStoreOptions {
@@ -48,6 +48,14 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
 
   get versionsToHold(): readonly PackageVersion[] {
     return versionsToHold(this.#store.history.versions, this).map(({ name, version }) => ({ name, version }));
+  }
+
+  get lackingVersions(): readonly PackageVersion[] {
+    return lackingVersions(this.#store.history.versions);
+  }
+
+  get lastObstacle(): Obstacle | undefined {
+    return this.#store.history.obstacle;
   }
 
   get isPending(): boolean {
