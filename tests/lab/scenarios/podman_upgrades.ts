@@ -14,6 +14,8 @@ import type { Scenario } from "../scenario.ts";
 import { NEXT_DEBIAN } from "./next_debian.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 import { SETTINGS_OLDER_UPDATER, SETTINGS_TRIAL } from "./settings_trial.ts";
+import { UPGRADE_TRIAL } from "./upgrade_trial.ts";
+import { UPGRADE_TRIAL_COST } from "./upgrade_trial_cost.ts";
 
 const WAIT_MS = 120_000;
 const USER_SYSTEMCTL = "systemctl --user -M fleet-agent@";
@@ -54,4 +56,11 @@ const brokenPodman: Scenario = {
 };
 
 /** Upgrades of Podman. */
-export const PODMAN_UPGRADES: readonly Scenario[] = [brokenPodman, NEXT_DEBIAN, SETTINGS_TRIAL, SETTINGS_OLDER_UPDATER];
+export const PODMAN_UPGRADES: readonly Scenario[] = [
+  brokenPodman,
+  NEXT_DEBIAN,
+  SETTINGS_TRIAL,
+  SETTINGS_OLDER_UPDATER,
+  UPGRADE_TRIAL,
+  UPGRADE_TRIAL_COST,
+];
