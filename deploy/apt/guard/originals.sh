@@ -65,7 +65,7 @@ claimed_files() {
   query_dpkg --show --showformat='${db:Status-Status} ${binary:Package}\n${Conffiles}\n' | awk '
     /^[^ ]/ { is_present = $1 != "config-files"; package = $2 }
     is_present && sub(/ newconffile( obsolete)?$/, "") { print substr($0, 2) "\t" package }'
-  # shellcheck disable=SC2016 # awk's variables
+  # shellcheck disable=SC2016,SC2033 # awk's variables, and the program awk
   find "$DPKG_DATABASE/info" -name '*.md5sums' ! -name "$NAME.md5sums" -exec awk '
     FNR == 1 { package = FILENAME; gsub(/^.*\/|\.md5sums$/, "", package) }
     { print "/" substr($0, 35) "\t" package }' {} +

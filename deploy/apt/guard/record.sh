@@ -2,6 +2,8 @@
 
 # Space that is set aside for the record and the folders of a rollback, in bytes.
 RESERVE_BYTES=1048576
+# The smallest block of ext4, which is twice the size of a long record.
+RECORD_BYTES=1024
 
 # Points the functions of this file at the settings. A layer's folder holds its record, and is its lock.
 use_settings_layer() {
@@ -46,7 +48,13 @@ write_record() {
     eval "value=\$$field"
     printf '%s=%s\n' "$field" "$value"
   done >"$work/record"
-  put_with_reserve "$work/record" "$root$layer_folder/record"
+  put_with_reserve "$work/record" "$root$layer_folder/record" || overwrite_record
+}
+
+# The last resort if a program keeps filling the disk. Empty lines cover the rest of the earlier record, within its block.
+overwrite_record() {
+  head -c "$RECORD_BYTES" /dev/zero | tr '\0' '\n' >>"$work/record"
+  dd if="$work/record" of="$root$layer_folder/record" bs="$RECORD_BYTES" count=1 conv=nocreat,notrunc,fsync status=none
 }
 
 # put_with_reserve FROM TO: like put_copy, but uses the layer's reserve if the disk is full.

@@ -34,7 +34,7 @@ inspect_packages() {
   elif cmp -s -- "$work/packages" "$root$KEPT/packages"; then
     fire Dropped
   elif grep -qv '^installed ' "$work/packages"; then
-    cause='the device went down before dpkg had finished'
+    cause='the device went down before dpkg had finished' left_database=$(database_checksum)
     fire LeftUnfinished
   else
     fire Upgraded
@@ -50,8 +50,11 @@ inspect_upgrade() {
 # A half-configured system may not boot, so its task does not reboot. But the failed run may have cut the network already.
 check_without_boot() {
   let_boot_continue
-  check_end=$(($(uptime_seconds) + TRIAL_SECONDS))
-  if ! does_check_count repository || run_repository_check; then pass_check; else fail_check; fi
+  await_idle
+  started=$(uptime_seconds)
+  # An agent stays ready when it loses NATS, so only a new start proves anything.
+  ! does_check_count agent || systemctl restart "$AGENT" || :
+  if run_counted_checks; then pass_check; else fail_check; fi
 }
 
 check_new_system() {
@@ -108,8 +111,9 @@ restore_system() {
       return 0
     fi
   fi
-  # The running systemd may be unable to start a unit once the old libraries are back.
-  schedule_reset
+  # The running systemd may be unable to start a unit once the old libraries are back. A boot that only repeats the
+  # rollback schedules no reset yet, or a step that keeps failing would reset the device forever.
+  [ "$is_boot_released" = no ] || schedule_reset
   restore_usr
   never_fail restore_files_and_database
   boots=0

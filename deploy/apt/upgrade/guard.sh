@@ -58,7 +58,7 @@ OTHER_DPKG_SECONDS=300
 use_system_layer() {
   layer_folder=$UPGRADE_GUARD service=$UPGRADE_SERVICE first_state=system-accepted
   # Here, is_suspect says that a check has failed and the old system has then passed. $tries counts repeated rollbacks.
-  record_fields='state verdict boot started task boots cause is_suspect tries checks has_failed_check obstacle'
+  record_fields='state verdict boot started task boots cause is_suspect tries checks has_failed_check left_database obstacle'
   begin_upgrade ''
 }
 
@@ -67,6 +67,8 @@ begin_upgrade() {
   begin_record '' "$1"
   # The checks that passed before dpkg ran, and whether the new system has failed one of them.
   checks='' has_failed_check=no
+  # The checksum of dpkg's database, if the task has left packages unfinished.
+  left_database=''
   # Why there is no trial; see obstacles.sh.
   obstacle=''
 }
@@ -105,6 +107,12 @@ try_keeping() {
 # The present system has not passed a trial, so the kept one stays the rollback target.
 extend_trial() {
   task=$1 boots=0
+  if has_root_repaired; then
+    set_obstacle GuardFailed "$REPAIRED_BY_ROOT"
+    drop
+    return 0
+  fi
+  left_database=''
   fire TaskKeeps
   [ "$state" = system-upgrading ] || { warn "cannot begin an upgrade in the state $state" && exit 1; }
   never_fail skip_other_edits

@@ -13,6 +13,15 @@ CARRIED="/usr/local $LIBRARY"
 # Has a line "NAME ARCHITECTURE VERSION" for each version that the kept system lacks. The updater reads it.
 BROUGHT=$UPGRADE_GUARD/brought
 
+# awk is a link through /etc/alternatives. Between the return of /usr and that of /etc, it may lead to a missing program.
+# shellcheck disable=SC2032 # No step of a rollback runs awk through find.
+awk() {
+  for awk_program in /usr/bin/mawk /usr/bin/gawk /usr/bin/awk; do
+    [ ! -x "$awk_program" ] || break
+  done
+  "$awk_program" "$@"
+}
+
 is_old_tree() { [ -e "$1/$OLD_MARK" ]; }
 
 # Prints "STATUS NAME ARCHITECTURE VERSION" for each package but the settings, which are a layer of their own.
@@ -86,6 +95,7 @@ restore_tree() {
 
 # The carried folders move as they are, so a program that is writing there loses nothing.
 restore_usr() {
+  if is_old_tree "$root$KEPT/usr"; then never_fail carry_own_files; fi
   restore_tree "$root/usr" "$root$KEPT/usr"
   for folder in $CARRIED; do
     is_old_tree "$root$folder" || continue
@@ -94,6 +104,16 @@ restore_usr() {
     else
       rm -- "$root$folder/$OLD_MARK"
     fi
+  done
+}
+
+# A new updater may have taken over during the trial. It installs its files only once, and not all of them in $LIBRARY.
+carry_own_files() {
+  for entry in $CONTAINER_UNITS; do
+    path=${entry#*:}
+    case $path in "$LIBRARY"/* | /usr/local/*) continue ;; /usr/*) ;; *) continue ;; esac
+    [ -f "$root$path" ] || continue
+    is_same_file "$root$path" "$root$KEPT$path" || put_file_like "$root$path" "$root$KEPT$path"
   done
 }
 

@@ -4,6 +4,8 @@
 SPARE_KIB=65536
 # The least space that a file or a folder takes, in KiB.
 BLOCK_KIB=4
+BOOT_PACKAGES='linux-image-.*|initramfs-tools.*|dracut.*|grub.*|systemd|udev|libc6'
+REPAIRED_BY_ROOT='packages were changed outside a task after a failed upgrade'
 
 # set_obstacle REASON SENTENCE
 set_obstacle() {
@@ -18,6 +20,8 @@ find_obstacle() {
     set_obstacle KernelOutsideBoot 'the boot loader has its own copy of the kernel, which a rollback would leave in place'
   elif ask_settings are_new_settings_in_place; then
     set_obstacle GuardFailed 'the settings of an earlier task have not had their trial yet'
+  elif unfinished_packages | grep -Eqx "$BOOT_PACKAGES"; then
+    set_obstacle GuardFailed 'an earlier upgrade has left the system unfinished, so it may not boot'
   elif ! has_room_to_keep; then
     set_obstacle TooLittleSpace 'the root file system has too little space or too few inodes for the kept system'
   elif ! can_swap >"$work/why-not"; then
@@ -31,10 +35,15 @@ find_rollback_obstacle() {
     set_obstacle GuardFailed "the kept system is gone, and $cause"
   elif [ "$(release_of "$root")" != "$(release_of "$root$KEPT")" ]; then
     set_obstacle ReleaseChange "the device has moved to another release, and $cause"
+  elif has_root_repaired; then
+    set_obstacle GuardFailed "$REPAIRED_BY_ROOT, and $cause"
   elif ! can_exchange_in "$root$KEPT" || is_mounted_on "/usr|/usr/local|$LIBRARY"; then
     set_obstacle UsrNotSwappable "/usr can no longer be swapped, and $cause"
   fi
 }
+
+# Weeks may lie between a failed dpkg and the trial. If root has run dpkg meanwhile, a rollback would undo root's work too.
+has_root_repaired() { [ -n "$left_database" ] && has_dpkg_run_since "$left_database"; }
 
 release_of() { lines_in "$1/usr/lib/os-release" | sed -n 's/^VERSION_CODENAME=//p'; }
 

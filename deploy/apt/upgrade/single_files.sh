@@ -81,13 +81,18 @@ keep_single_files() {
 
 copy_paths() { cut -c 2- | (cd -- "$root/" && xargs -r -d '\n' cp -a --parents "$@" -t "$root$KEPT/files" --); }
 
-has_dpkg_run() { [ -e "$DPKG_DATABASE/status" ] && [ "$(database_checksum)" != "$(cat "$root$KEPT/checksum")" ]; }
+has_dpkg_run_since() { [ -e "$DPKG_DATABASE/status" ] && [ "$(database_checksum)" != "$1" ]; }
+has_dpkg_run() { has_dpkg_run_since "$(cat "$root$KEPT/checksum")"; }
 
 # What has changed while dpkg did nothing, as during a download or between two tasks, is not the upgrade's work.
 skip_other_edits() {
   list_single_files >"$work/now"
-  is_dpkg_idle && ! has_dpkg_run || return 0
-  cmp -s -- "$work/now" "$root$KEPT/seen" || put_copy "$work/now" "$root$KEPT/seen"
+  is_dpkg_idle || return 0
+  if has_dpkg_run; then
+    note_changed_files
+  else
+    cmp -s -- "$work/now" "$root$KEPT/seen" || put_copy "$work/now" "$root$KEPT/seen"
+  fi
 }
 
 note_changed_files() {

@@ -18,6 +18,8 @@ test(
 
 test("a rollback leaves alone what others edit before and after dpkg", async (device, space) => {
   await device.keep();
+  await space.dpkg("--install", await space.packPlain("dependency", {}));
+  await device.keep();
   space.write({ "device/etc/during-download": "kept" });
   await device.upgrade();
   space.write({ "device/etc/site.conf": "edited" });
@@ -38,13 +40,36 @@ test("a rollback of both layers gives no withdrawn access back, and nor does a l
   assertEquals([device.layers, JSON.parse(space.read(support)).exec ?? false], ["old/new", false]);
 });
 
-test("a rollback needs no space for copies", async (device, space) => {
+test("a rollback needs no space, not even for its record", async (device, space) => {
   const before = await device.fingerprint();
   await device.upgrade();
-  space.fake("bin/cp");
-  await device.settle((layers) => ({ ...badPackages(layers), isDiskFull: true }));
+  await device.sh("ln -s /bin/false bin/cp");
+  await device.settle(badPackages);
+  assertEquals([await device.fingerprint(), device.record.is_suspect], [before, "yes"]);
+});
+
+test("a rollback completes although the upgrade has brought the system's awk", async (device, space) => {
+  const before = await device.fingerprint();
+  await device.upgrade();
+  space.write({ "bin/awk": '#!/bin/sh\n[ -e "$DPKG_ROOT/usr/bin/new" ] && exec /usr/bin/awk "$@"\n' });
+  await device.sh("chmod +x bin/awk");
+  await device.settle(badPackages);
   assertEquals(await device.fingerprint(), before);
 });
+
+for (const next of ["boot", "task"]) {
+  test(`once root has repaired a failed dpkg, the next ${next} undoes none of root's work`, async (device, space) => {
+    space.write({ "device/fails": "" });
+    await device.upgrade();
+    await device.startService();
+    space.remove("device/fails");
+    await space.dpkg("--configure", "network");
+    space.write({ "device/etc/site.conf": "edited" });
+    if (next === "task") await device.keep();
+    await device.boot(OFFLINE);
+    assertEquals([device.layers, device.record.obstacle, device.leftovers], ["new/edited", "GuardFailed", []]);
+  });
+}
 
 test("if the new system cannot mount /var, the old one completes the rollback", async (device, space) => {
   space.write({ "device/etc/fstab": "/dev/mapper/var /var ext4 defaults 0 2\n" });
@@ -98,6 +123,8 @@ test("a device that cannot have a trial says why, and keeps nothing", async (dev
   await device.keep();
   assertEquals([device.record.verdict, device.record.obstacle], ["installed", ""]);
   await device.guard("drop");
+  await space.dpkg("--unpack", await space.packPlain("linux-image-2", {}));
+  await assertObstacle(/^GuardFailed: .* may not boot/);
   await space.installInTask();
   await assertObstacle(/^GuardFailed: the settings of an earlier task/);
 });

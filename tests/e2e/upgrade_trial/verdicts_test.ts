@@ -97,8 +97,9 @@ test("the task after a failed dpkg still goes back to the system that has passed
 test("a failed dpkg that has cut the network is undone without booting what it has left", async (device, space) => {
   space.write({ "device/fails": "" });
   await device.upgrade();
-  space.write({ boot: `${space.read("boot")}repositoryS=${NEVER}\n` });
+  space.write({ boot: `${space.read("boot")}agentReadyS=${NEVER}\n` });
   assertEquals([await device.startService(), device.layers], ["reboots", "old/own"]);
+  assert(space.takeCalls().includes("0 restart fleet-agent.service"));
 });
 
 test("settings grant the trial, and undoing the grant ends no running trial", async (device, space) => {

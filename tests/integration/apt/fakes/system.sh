@@ -27,6 +27,7 @@ case ${0##*/} in
   systemctl)
     case $* in
       *reboot.target) note reboot ;;
+      restart*) note "$@" ;;
       *ActiveState*fleet-agent*) [ "$uptime" -lt "$agentReadyS" ] || echo active ;;
       *StatusText*) if [ "$uptime" -lt "$agentReadyS" ]; then echo "$agentStatus"; else echo 'agent 1.0.0 is ready'; fi ;;
       *emergency.target) [ "$isEmergency" = false ] || echo active ;;
