@@ -28,7 +28,7 @@ const TEXT_SIGNATURES = {
   redisDump: /^(?:REDIS\d{4}|VALKEY\d{3})[\xf0-\xff]/,
   redisAppendOnlyFile: /^(?:#TS:\d+\r\n)?\*2\r\n\$6\r\nSELECT\r\n/,
   redisManifest: /^file \S+ seq \d+ type [bhi]\b/,
-  h2: /^H:2,block/,
+  h2: /^(?:H:2,block|H2encrypt\n)/,
 };
 /** SQLite and Redis leave a file empty until their first write, so only its name can identify it. */
 const EMPTY_DATABASE_REGEXP = /\.(?:db|sqlite3?|aof)$/;

@@ -16,13 +16,20 @@ Deno.test("from-compose refuses databases and their journals outside Git, but no
     "data/aof/1.incr.aof": "",
     "data/aof/2.incr.aof": "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n",
     "data/aof/manifest": "file 1.base.rdb seq 1 type b\n",
+    "data/bolt": binary(`${"\0".repeat(8)}\x04${"\0".repeat(7)}\xed\xda\x0c\xed\x02`),
     "data/broker": binary("\0\xb5\0mosquitto db\0"),
+    "data/duck": "checksumDUCK",
+    "data/duck.wal": "changes",
     "data/dump": binary("REDIS0011\xfa"),
+    "data/h2": "H:2,blockSize:1000,",
+    "data/h2-encrypted": "H2encrypt\nsalt",
+    "data/lmdb": binary(`${"\0".repeat(10)}\x08${"\0".repeat(5)}\xde\xc0\xef\xbe\x01`),
     "data/new.db": "",
     "data/orphan-wal": binary("\x37\x7f\x06\x82\0"),
     "data/sales": SQLITE,
     "data/sales-journal": "",
     "data/sales-shm": "index",
+    "data/valkey": binary("VALKEY080\xfa"),
   };
   const others = { "data/hosts": "REDIS0001=cache", "data/zone.db": "$TTL 60", "data/my-journal": "" };
   const { code, err } = await convert(project(), { ...databases, ...others });
