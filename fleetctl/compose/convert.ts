@@ -30,6 +30,8 @@ import { reportUnread } from "./unsupported.ts";
 
 export interface ConvertOptions extends ProjectOptions, Partial<SecretOptions> {
   readonly waive?: readonly string[];
+  /** The user's home folder. It serves only to find the files of secrets, which must stay out of the manifest. */
+  readonly home?: string | undefined;
 }
 
 const CONDITIONS = new Map([
@@ -55,7 +57,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
   const settings = rolloutSettingsOf(root, options.group);
   const secretOptions = { ...options, group: settings.allowedGroups };
   const mounts = services.map(mountsOf);
-  const secretFiles = await secretFilesOf(root, mounts.flat().some(({ kind }) => kind === "local"));
+  const secretFiles = await secretFilesOf(root, mounts.flat().some(({ kind }) => kind === "local"), options.home);
   const context = {
     deployment: options.name,
     root,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { posix, relative, resolve } from "node:path";
+import { join, posix, relative, resolve } from "node:path";
 import { Field } from "./field.ts";
 import type { Finding } from "./findings.ts";
 import { isWithin } from "./nested_mounts.ts";
@@ -27,24 +27,41 @@ export interface MountedSecret extends SecretFile {
  * Lists the secrets whose files exist on this machine, including secrets that no service uses.
  *
  * @param hasLocalMounts Whether any service mounts a path of the project
+ * @param home The user's home folder
  */
-export async function secretFilesOf(root: Field, hasLocalMounts: boolean): Promise<SecretFile[]> {
+export async function secretFilesOf(root: Field, hasLocalMounts: boolean, home?: string): Promise<SecretFile[]> {
   // The manifest needs none of these paths, so a problem with one, such as an unset variable, must not be an error.
   const problems: Finding[] = [];
   const files: SecretFile[] = [];
   for (const declaration of new Field([], root.layers, problems).get("secrets").members()) {
     const field = declaration.get("file");
+    if (!field.isSet) continue;
     const problemsBefore = problems.length;
-    const shown = field.text();
-    const isUncertain = problems.length > problemsBefore || shown?.startsWith("~");
+    const shown = field.text() ?? "";
+    const hasUnsetVariable = problems.length > problemsBefore;
+    const { folder } = field.file;
+    const realPaths = await realSecretPaths(possiblePaths(shown, hasUnsetVariable, folder, home), folder);
+    files.push(...realPaths.map((realPath) => ({ key: declaration.key, shown, realPath })));
+    const isUncertain = hasUnsetVariable || (shown.startsWith("~") && realPaths.length === 0);
     if (isUncertain && hasLocalMounts) root.get("secrets").note("unlocatedSecret", declaration.key);
-    if (!shown) continue;
-    const realPath = await realPathOf(resolve(field.file.folder, shown));
-    // An unset variable can reduce `./${NAME}` to the project's folder, which is no secret.
-    if (realPath === undefined || isWithin(await Deno.realPath(field.file.folder), realPath)) continue;
-    files.push({ key: declaration.key, shown, realPath });
   }
   return files;
+}
+
+/** The absolute paths that a secret's `file` can mean on this machine. */
+function possiblePaths(file: string, hasUnsetVariable: boolean, folder: string, home = folder): string[] {
+  if (file.startsWith("~/")) return [join(home, file.slice(1))];
+  // Compose takes `${PWD}` and `${HOME}` from the shell. A conversion does not, so only the rest of the path is left.
+  if (hasUnsetVariable && file.startsWith("/")) return [file, join(folder, file), join(home, file)];
+  return [resolve(folder, file)];
+}
+
+/** Resolves the links of those paths that exist and can be a secret of the project in `folder`. */
+async function realSecretPaths(paths: readonly string[], folder: string): Promise<string[]> {
+  const project = await Deno.realPath(folder);
+  const realPaths = new Set(await Promise.all(paths.map(realPathOf)));
+  // An unset variable can reduce `./${NAME}` to the project's folder, which is no secret.
+  return [...realPaths].filter((path) => path !== undefined).filter((path) => !isWithin(project, path));
 }
 
 /** Returns the secrets that copying the file or folder at `path` would reveal. */

@@ -1,5 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { convert, converted, noted, web } from "../../testing/fleetctl/compose_projects.ts";
+import { convert, converted, convertFile, noted, web } from "../../testing/fleetctl/compose_projects.ts";
+import { inTempDir } from "../../testing/temp_files.ts";
 import { EXIT } from "../errors.ts";
 
 const FILES = { "conf/app.yaml": "plain", "conf/keys": "DOOR=sesame" };
@@ -50,11 +51,23 @@ for (const checkout of [true, false]) {
     }
   });
 
+  test("a secret's file is found behind ~, $HOME and $PWD", () =>
+    inTempDir(async (home) => {
+      await Deno.mkdir(`${home}/shop/conf`, { recursive: true });
+      for (const [name, text] of Object.entries(FILES)) await Deno.writeTextFile(`${home}/shop/${name}`, text);
+      for (const file of ["~/shop/conf/keys", "$HOME/shop/conf/keys", "${PWD}/conf/keys"]) {
+        const path = `${home}/shop/compose.yaml`;
+        await Deno.writeTextFile(path, project(`volumes: [./conf:/conf], ${IN_PLACE}`, "", file));
+        const text = JSON.stringify((await convertFile(path, home)).containers);
+        assertEquals([text.includes("plain"), text.includes("sesame")], [true, false], file);
+      }
+    }));
+
   test("a secret whose file cannot be found does not stop the conversion", async () => {
-    for (const file of ["./conf/absent", "${KEYS:?}", "./${KEYS}"]) {
+    for (const file of ["./conf/absent", "${KEYS:?}", "./${KEYS}", "~/absent"]) {
       const { code, err } = await convert(project("volumes: [./conf:/conf], secrets: [keys]", "", file), FILES);
       assertEquals(code, EXIT.ok, err);
-      assertEquals(noted(err, "no mounted folder holds"), file.includes("$") ? ["keys"] : []);
+      assertEquals(noted(err, "no mounted folder holds"), file === "./conf/absent" ? [] : ["keys"]);
     }
   });
 }

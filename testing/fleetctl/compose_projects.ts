@@ -12,8 +12,12 @@ import { fleetctl } from "./run_command.ts";
 
 export type Files = Record<string, string | Uint8Array>;
 
-export async function convertFile(line: string) {
-  const { code, err, out } = await fleetctl(`deployment from-compose ${line} --name shop --group edge`);
+/** @param home The user's home folder */
+export async function convertFile(line: string, home?: string) {
+  const environment = (name: string) => name === "HOME" ? home : undefined;
+  const { code, err, out } = await fleetctl(`deployment from-compose ${line} --name shop --group edge`, {
+    environment,
+  });
   if (code !== EXIT.ok) assertEquals(out, "");
   const { inputs: [first], problems } = readManifest("-", new TextEncoder().encode(out));
   if (code === EXIT.ok) assertEquals(problems, []);

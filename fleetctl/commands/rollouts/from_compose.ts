@@ -88,8 +88,11 @@ function collectPair(text: string, previous?: ReadonlyMap<string, string>): Map<
  *
  * @throws {FleetError} `E_MANIFEST`, after printing the errors
  */
-async function fromComposeCommand(options: ConvertOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
-  const { findings, manifest } = await convertCompose(options);
+async function fromComposeCommand(
+  options: ConvertOptions,
+  { environment, terminal }: FleetctlWorld,
+): Promise<ExitCode> {
+  const { findings, manifest } = await convertCompose({ ...options, home: environment("HOME") });
   findings.sort((one, other) => one.place.localeCompare(other.place, "en", { numeric: true }));
   const { waive = [] } = options;
   const problems = findings.filter((finding) => finding.kind !== "note");
