@@ -12,6 +12,7 @@ import {
   volume,
 } from "../../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
+import { SITE, siteWith } from "../../../testing/samples/checkout_samples.ts";
 import { entryOf } from "../../../testing/samples/workload_samples.ts";
 import { engineError } from "../../podman/engine_error.ts";
 import { keptWorkloads } from "../kept_workloads.ts";
@@ -349,6 +350,32 @@ test("a job that writes only to a volume of its own does not run again", async (
   await failRelease(world, stack("2", BACKUP));
   await assertRuns(world, ["web 1"]);
 }, stack("1", BACKUP));
+
+const withScript = (tag: string) => stack(tag, { volumes: [siteWith({ script: tag })] });
+
+test("a job that a rollback has skipped gets its own files and edits back before its next run", async (world) => {
+  const site = world.engine.volumeFiles.volume(SITE);
+  site.write({ script: "edit" });
+  await failRelease(world, withScript("2"));
+  await assertRuns(world, ["web 1"]);
+  desire(world, stack("1", { volumes: [siteWith({ script: "1" })], env: { RUN: "again" } }));
+  await world.until("the job", () => runs(world).includes("build 1"));
+  assertEquals(site.read(), { script: "edit" });
+  world.engine.exit(idOf(world, "build_next"), 0);
+  await until(world, "ready");
+}, withScript("1"));
+
+test(
+  "an undo of a release that was ready runs the old job, even if it writes only to its own volume",
+  async (world) => {
+    desire(world, stack("2", BACKUP));
+    await finish(world, "build 2");
+    await until(world, "ready");
+    desire(world, stack("1", BACKUP));
+    await assertRuns(world, ["build 1"]);
+  },
+  stack("1", BACKUP),
+);
 
 test("a job that also writes to a folder of the host runs again", async (world) => {
   await failRelease(world, stack("2", TO_HOST));
