@@ -93,6 +93,9 @@ export interface AnonymousVolume {
   readonly target: string;
 }
 
+/** A path of the device that is mounted in a container. */
+export type Bind = Pick<ContentVolume, "source" | "target">;
+
 /** A network on which containers find each other by name. */
 export interface ContainerNetwork {
   readonly name: string;
@@ -259,6 +262,13 @@ export interface ContainerEngine {
   layerBytes(id: string): Promise<number>;
   /** Whether any hardware at `paths`, such as `/dev/ttyUSB0`, has been unplugged since the container started. */
   hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean>;
+  /**
+   * Whether a restart would give a running container a disk or share that was mounted after its start. False after a
+   * mere unmount, and while the source of any bind is missing.
+   *
+   * @throws {FleetError} `E_ENGINE_TIMEOUT` within seconds if a source hangs, as the restart would too
+   */
+  hasMissedMount(id: string, binds: readonly Bind[]): Promise<boolean>;
   /**
    * Whether the container was created by a different Podman version than the current one. Also true if it has no
    * version label, as older agents set none.

@@ -7,6 +7,7 @@ import { VolumeCheckouts } from "../../agent/podman/checkout/volume_checkouts.ts
 import { DiskFullError, engineError, pullFailure } from "../../agent/podman/engine_error.ts";
 import type {
   AnonymousVolume,
+  Bind,
   ContainerDetails,
   ContainerEngine,
   ContainerSpec,
@@ -32,6 +33,8 @@ interface Made {
   isDamaged?: boolean;
   /** The paths in the container whose hardware was unplugged during its run. */
   lostPaths?: readonly string[];
+  /** The device's folders on which a disk was mounted during its run. */
+  missedMounts?: readonly string[];
 }
 
 /** A registry's response to a pull: the image, an error, nothing until released, or a download to play. */
@@ -185,6 +188,11 @@ export class FakeEngine implements ContainerEngine {
   async hasLostHardware({ id }: EngineContainer, paths: readonly string[]): Promise<boolean> {
     await this.#call(`look into ${this.#nameOf(id)}`);
     return paths.some((path) => this.#containers.get(id)?.lostPaths?.includes(path));
+  }
+
+  async hasMissedMount(id: string, binds: readonly Bind[]): Promise<boolean> {
+    await this.#call(`look into ${this.#nameOf(id)}`);
+    return binds.some(({ source }) => this.#containers.get(id)?.missedMounts?.includes(source));
   }
 
   async isFromOtherVersion({ id }: EngineContainer): Promise<boolean> {
@@ -401,6 +409,11 @@ export class FakeEngine implements ContainerEngine {
     this.#unplugged.delete(node);
   }
 
+  /** Mounts a disk. The containers that bind the folder do not see the disk until they start again. */
+  mountDisk(folder: string): void {
+    for (const made of this.#containers.values()) made.missedMounts = [...made.missedMounts ?? [], folder];
+  }
+
   #requireHardware({ devices = [], name }: ContainerSpec, what: string): void {
     const missing = devices.find(({ source }) => this.#unplugged.has(source));
     if (missing === undefined) return;
@@ -542,6 +555,7 @@ export class FakeEngine implements ContainerEngine {
       this.networking.started(id);
       this.addresses.started(id);
       made.lostPaths = [];
+      made.missedMounts = [];
     }
     const { restarts, ...container } = { ...made.container, ...change };
     if (container.phase !== "running") delete container.previousExitCode;

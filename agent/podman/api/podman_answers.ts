@@ -185,3 +185,8 @@ export function isBefore(version: string, major: number, minor: number): boolean
   const [first, second] = version.split(".").map((part) => Number.parseInt(part));
   return ((first || 0) - major || (second || 0) - minor) < 0;
 }
+
+/** The process IDs of a container and of its monitor, conmon. */
+export const inspectedProcesses = object({
+  State: object({ Status: anyString, Pid: optional(integer(0)), ConmonPid: optional(integer(0)) }),
+});

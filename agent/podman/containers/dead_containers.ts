@@ -9,17 +9,13 @@
  * @module
  */
 import { getPriority } from "node:os";
-import { type Decoded, integer, object, optional } from "../../../contracts/core/codec.ts";
-import { anyString, type listed } from "../api/podman_answers.ts";
+import type { Decoded } from "../../../contracts/core/codec.ts";
+import { inspectedProcesses, type listed } from "../api/podman_answers.ts";
 import { containerPath, inspectContainer, type PodmanApi } from "../api/podman_api.ts";
 import { type EngineContainer, KILLED_EXIT_CODE } from "../port.ts";
 import type { WithRoom } from "../disk/reserve_loans.ts";
 
 type Listed = Decoded<typeof listed>;
-
-const inspectedProcesses = object({
-  State: object({ Status: anyString, Pid: optional(integer(0)), ConmonPid: optional(integer(0)) }),
-});
 
 /**
  * Whether no process has this ID. It asks for the process's priority, because that needs fewer Deno permissions than

@@ -64,9 +64,11 @@ import {
   type StorageLocation,
   syncStorage,
 } from "../disk/podman_storage.ts";
+import { LateMounts } from "../volumes/late_mounts.ts";
 import { PodmanVolumes } from "../volumes/podman_volumes.ts";
 import type {
   AnonymousVolume,
+  Bind,
   ContainerDetails,
   ContainerEngine,
   ContainerNetwork,
@@ -151,6 +153,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly checkouts: VolumeCheckouts;
   readonly #api: PodmanApi;
   readonly #volumes: PodmanVolumes;
+  readonly #lateMounts: LateMounts;
   readonly #logLimit: LogLimit;
   readonly #files: ContainerFiles;
   readonly #health: HealthChecks;
@@ -178,6 +181,7 @@ export class PodmanEngine implements ContainerEngine {
     this.#dead = new DeadContainers(this.#api, (step) => this.withRoom(step));
     this.#fullDiskStops = new FullDiskStops(this.#api, systemClock, (step) => this.withRoom(step));
     this.#health = new HealthChecks(this.#api, systemClock);
+    this.#lateMounts = new LateMounts(this.#api);
     this.#pastRuns = new PastRuns(this.#api);
     this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
     this.#commands = options.commands;
@@ -306,6 +310,10 @@ export class PodmanEngine implements ContainerEngine {
   async hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean> {
     for (const path of paths) if (await isNodeRemoved(this.#api, container, path)) return true;
     return false;
+  }
+
+  hasMissedMount(id: string, binds: readonly Bind[]): Promise<boolean> {
+    return this.#lateMounts.hasMissedMount(id, binds);
   }
 
   async isFromOtherVersion({ labels }: Pick<EngineContainer, "labels">): Promise<boolean> {

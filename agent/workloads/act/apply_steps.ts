@@ -266,7 +266,7 @@ export async function createContainer(slot: SlotPlan, name: string, options: App
   const { imageId, owner, wanted } = slot;
   const { engine, exposedBinds, identities, onProgress, secrets, survey } = options;
   for (const { source, type } of wanted?.volumes ?? []) {
-    const exposed = type === "bind" ? await exposedBinds(source) : undefined;
+    const exposed = type === "bind" ? await callEngine("create", () => exposedBinds(source)) : undefined;
     if (exposed === undefined) continue;
     throw new StepFailure({ reason: "InvalidWorkload", error: `volume ${exposureText(source, exposed)}` });
   }

@@ -2,6 +2,7 @@
  * Restarts or recreates the containers that no longer work because something on the device has changed:
  *
  * - Hardware was unplugged and is back. The kernel makes a new device node, and a container keeps the old, dead one.
+ * - A disk or share was mounted late, or again. A container keeps the bare folder, or the dead mount.
  * - Podman was upgraded, and cannot start the containers that its earlier version created.
  * - Podman was upgraded, and the address that its earlier version gave `host-gateway` no longer leads to the device.
  *
@@ -34,6 +35,7 @@ const REMEDY_PAUSE_MIN_MS = 60_000;
 const REMEDY_PAUSE_MAX_MS = 6 * 60 * 60_000;
 
 const REPLUGGED: Remedy = { recreate: false, why: "whose hardware has been plugged in again" };
+const MOUNTED_LATE: Remedy = { recreate: false, why: "whose disk or share was mounted after their start" };
 const UNSTARTABLE: Remedy = {
   recreate: true,
   why: "that another version of Podman has created, and that do not start",
@@ -150,13 +152,22 @@ async function remedyWhileRunning(
   // Never restart a job (a container that runs to completion), because it must not run twice. Also, a job that flashes
   // firmware makes its hardware disappear and come back on purpose.
   if (isJob(slot, slots)) return undefined;
-  const { devices = [], extraHosts = [] } = slot.wanted ?? {};
+  const { devices = [], extraHosts = [], volumes = [] } = slot.wanted ?? {};
   const gateway = extraHosts.find(({ address }) => address === HOST_GATEWAY);
   if (gateway !== undefined && await engine.networking.hasStaleGateway(container.id, gateway.name)) {
     return GATEWAY_MOVED;
   }
   const paths = devices.map(({ source, target = source }) => target);
-  return paths.length > 0 && await engine.hasLostHardware(container, paths) ? REPLUGGED : undefined;
+  if (paths.length > 0 && await engine.hasLostHardware(container, paths)) return REPLUGGED;
+  const binds = volumes.filter(({ type }) => type === "bind");
+  if (binds.length === 0 || hasRunningJob(slot.owner.deploymentId, slots)) return undefined;
+  return await engine.hasMissedMount(container.id, binds) ? MOUNTED_LATE : undefined;
+}
+
+/** Whether a deployment is running a job, such as a migration, which the restart of its server would break. */
+function hasRunningJob(deploymentId: string, slots: readonly SlotPlan[]): boolean {
+  const isRunning = ({ state }: SlotPlan) => state.kind === "present" && state.container.phase === "running";
+  return slots.some((slot) => slot.owner.deploymentId === deploymentId && isRunning(slot) && isJob(slot, slots));
 }
 
 function isJob({ owner, wanted }: SlotPlan, slots: readonly SlotPlan[]): boolean {

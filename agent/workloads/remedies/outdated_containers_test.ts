@@ -77,6 +77,34 @@ storyTest("a container that resets its hardware at each start is restarted ever 
   assertEquals(world.changes().filter((change) => change.startsWith("stop ")).length, 7);
 }, [app("modem", "1", undefined, { devices })]);
 
+const MEDIA = "/mnt/media";
+const volumes = [{ type: "bind" as const, source: MEDIA, target: "/media" }];
+const PLAYER = app("player", "1", undefined, { volumes });
+const PLAYER_RESTART = ["stop web-1.player", "start web-1.player"];
+
+storyTest("a container restarts once for a disk that is mounted late, and that is no crash", async (world) => {
+  const [id, shown] = [idOf(world, "player"), [...world.life.shown]];
+  assertEquals(await restartsOf(world), []);
+  world.engine.mountDisk(MEDIA);
+  assertEquals(await restartsOf(world), PLAYER_RESTART);
+  assertEquals([idOf(world, "player"), world.life.shown], [id, shown]);
+}, [PLAYER, app("ui", "2")]);
+
+storyTest("a late disk restarts no job, and no other container until the job has ended", async (world) => {
+  world.engine.mountDisk(MEDIA);
+  assertEquals(await restartsOf(world), []);
+  world.engine.exit(idOf(world, "import"), 0);
+  assertEquals(await restartsOf(world), PLAYER_RESTART);
+}, [PLAYER, app("import", "2", undefined, { volumes, restartPolicy: "no" })]);
+
+storyTest("a late disk restarts no container during the startup check of another", async (world) => {
+  const healthCheck = { command: ["true"], startPeriodSeconds: 600 };
+  desire(world, [PLAYER, app("ui", "1", undefined, { healthCheck })]);
+  await world.until("the startup check", () => runs(world).includes("ui 1"));
+  world.engine.mountDisk(MEDIA);
+  assertEquals(await restartsOf(world), []);
+}, [PLAYER, app("ui", "2")]);
+
 const DB = [app("db", "1", 5432, { devices })];
 
 /** Boots with a Podman that fails to start the database with this message. */
