@@ -53,6 +53,13 @@ export class LostDownloadError extends FleetError {
   }
 }
 
+/** An image has a file whose owner is outside the IDs of rootless Podman. Another download would not help. */
+export class UnmappedOwnerError extends FleetError {
+  constructor(message: string) {
+    super(toBoundedLine(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment" });
+  }
+}
+
 /** A registry has refused a pull because of its rate limit. */
 export class RegistryLimitError extends FleetError {
   /**
@@ -86,6 +93,10 @@ export class DiskFullError extends FleetError {
 
 /** Matches the messages for a full disk. The last one comes from SQLite, in which Podman 5 keeps its containers. */
 const DISK_FULL = /no space left on device|disk quota exceeded|database or disk is full/i;
+/** Captures the owner and the path of a file that Podman cannot unpack. */
+const UNMAPPED_OWNER = /available in user namespace \(requested (\d+:\d+) for (.{1,4096}?)\): /;
+/** The longest path that an error quotes, so that the cure still fits after it. */
+const QUOTED_PATH_MAX_CHARS = 300;
 const TOO_MANY_REQUESTS = /\btoomanyrequests:|\btoo many requests\b/i;
 
 /**
@@ -97,6 +108,14 @@ const TOO_MANY_REQUESTS = /\btoomanyrequests:|\btoo many requests\b/i;
 export function pullFailure(image: string, text: string, wasDownloading = false): FleetError {
   const full = DISK_FULL.exec(text)?.[0];
   if (full !== undefined) return new DiskFullError(`Cannot pull ${image}: ${full}`);
+  const [, owner, path] = UNMAPPED_OWNER.exec(text) ?? [];
+  if (path !== undefined) {
+    const problem = `${
+      bounded(path, QUOTED_PATH_MAX_CHARS)
+    } has the owner ${owner}, which is outside Podman's user IDs`;
+    const cure = "chown the file to 65535 or less in the build step that adds it";
+    return new UnmappedOwnerError(`Cannot pull ${image}: ${problem}; waiting does not help, so ${cure}`);
+  }
   const message = `Cannot pull ${image}: ${text}`;
   if (wasDownloading) return new LostDownloadError(message);
   return TOO_MANY_REQUESTS.test(text) ? new RegistryLimitError(message) : engineError("E_ENGINE_PULL", message);

@@ -1,5 +1,5 @@
-import { assertEquals } from "@std/assert";
-import { refusalOf } from "./engine_error.ts";
+import { assertEquals, assertInstanceOf, assertMatch } from "@std/assert";
+import { pullFailure, refusalOf, UnmappedOwnerError } from "./engine_error.ts";
 import { PODMAN_ANSWER_MAX_BYTES } from "./api/podman_http.ts";
 
 const codeOf = (text: string) => refusalOf("create web.app", 500, text).code;
@@ -29,5 +29,15 @@ Deno.test("refusalOf() reads the longest answer in linear time", () => {
   // Each of these words could begin a match whose end never comes.
   for (const word of ["name ", "unable to find "]) {
     assertEquals(codeOf(word.repeat(PODMAN_ANSWER_MAX_BYTES / word.length)), "E_ENGINE_REFUSED");
+  }
+});
+
+Deno.test("pullFailure() names the file with a high owner and the cure, however long the path is", () => {
+  for (const path of ["/app/(shop)/a.js", `/app/(shop)/${"a/".repeat(1_000)}`]) {
+    const text = "processing tar file(potentially insufficient UIDs or GIDs available in user namespace " +
+      `(requested 70000:20 for ${path}): Check /etc/subuid and /etc/subgid): exit status 1`;
+    const error = pullFailure("r.example/app:1", text, true);
+    assertInstanceOf(error, UnmappedOwnerError);
+    assertMatch(error.message, /: \/app\/\(shop\)\/a.* has the owner 70000:20, .* chown .* that adds it$/);
   }
 });

@@ -83,6 +83,14 @@ const unfitImage = object({
 });
 export type UnfitImage = Decoded<typeof unfitImage>;
 
+/** An image that Podman cannot unpack. The agent pulls it again only for another generation of its deployment. */
+const refusedImage = object({
+  image: text({ what: "an image", maxChars: IMAGE_MAX_CHARS }),
+  generation: integer(1),
+  error: detail,
+});
+export type RefusedImage = Decoded<typeof refusedImage>;
+
 /** An anonymous volume of a container, remembered so that the container's replacement inherits it. */
 export const keptVolume = object({
   /** Identifies the container that the volume belongs to, as `<deployment UUID>/<container>`. */
@@ -322,6 +330,7 @@ export const keptWorkloads = object({
   /** The images that the agent has pulled, most recently used last. */
   images: list(fetchedImage, FETCHED_IMAGES_MAX),
   unfitImages: optional(list(unfitImage, DEVICE_CONTAINERS_MAX)),
+  refusedImages: optional(list(refusedImage, DEVICE_CONTAINERS_MAX)),
   volumes: optional(list(keptVolume, KEPT_VOLUMES_MAX)),
   identities: optional(list(keptIdentity, KEPT_IDENTITIES_MAX)),
   endedJobs: optional(list(endedJob, DEVICE_CONTAINERS_MAX)),

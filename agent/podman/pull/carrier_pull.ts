@@ -16,7 +16,7 @@ import { IMAGE_CONFIG_MAX_BYTES, imageConfig, type ImageManifest } from "../../.
 import { splitReference } from "../../../lib/oci/image_name.ts";
 import { type Carrier, carrierOf, CarrierRegistry, isCarrierName, type LayerFiles, NO_FILES } from "./carrier_image.ts";
 import type { PullRecord } from "./download_folder.ts";
-import { DiskFullError } from "../engine_error.ts";
+import { DiskFullError, UnmappedOwnerError } from "../engine_error.ts";
 import { downloadBlob, type FoundImage, ImageSearch } from "./image_download.ts";
 import { type PodmanPull, pullImage } from "./podman_pull.ts";
 import { LayerSupply, LeftToPodman, type SupplyContext } from "./layer_supply.ts";
@@ -217,7 +217,7 @@ export class CarrierPull {
     try {
       await pullImage(api, pull, { timeoutMs: unpackTimeoutMs, from: registry.reference });
     } catch (error) {
-      if (!isFleetError(error, "E_ENGINE_PULL")) throw error;
+      if (!isFleetError(error, "E_ENGINE_PULL") || error instanceof UnmappedOwnerError) throw error;
       if (registry.lacking.length > 0) return registry.lacking;
       throw new LeftToPodman(`Podman takes no layers from the agent: ${error.message}`);
     }

@@ -8,9 +8,15 @@ import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { RegistryLogin } from "../../../lib/oci/registry_auth.ts";
 import { FETCHED_IMAGES_MAX } from "../../config.ts";
-import { DiskFullError, LostDownloadError, pullFailure, RegistryLimitError } from "../../podman/engine_error.ts";
+import {
+  DiskFullError,
+  LostDownloadError,
+  pullFailure,
+  RegistryLimitError,
+  UnmappedOwnerError,
+} from "../../podman/engine_error.ts";
 import type { ContainerEngine, EngineContainer, PullOptions } from "../../podman/port.ts";
-import type { FetchedImage, UnfitImage } from "../kept_workloads.ts";
+import type { FetchedImage, KeptWorkloads, RefusedImage, UnfitImage } from "../kept_workloads.ts";
 import type { KeptImages } from "../plan/deployment_record.ts";
 import type { PullReports } from "./pull_reports.ts";
 
@@ -54,7 +60,7 @@ interface Reserved {
 
 /**
  * Delays the retry of a failed pull that is expensive to repeat. It applies after a broken download that cannot be
- * resumed, and when the disk is full and no image is left to remove.
+ * resumed, when the disk is full and no image is left to remove, and when Podman cannot unpack the image.
  */
 interface PullBackoff {
   /**
@@ -67,6 +73,11 @@ interface PullBackoff {
   readonly freeBytes: number | null;
   readonly waitMs: number;
   readonly untilMs: number;
+}
+
+/** A backoff that ends only when the deployment changes or is retried. */
+function endlessBackoff(error: UnmappedOwnerError, generation: number | undefined): PullBackoff {
+  return { error, generation, freeBytes: null, waitMs: 0, untilMs: Infinity };
 }
 
 /** Whether Podman ran out of space while unpacking the layers, so that another try must download them again. */
@@ -127,14 +138,23 @@ export class FetchedImages {
     this.#save = save;
   }
 
-  /** Restores what the previous agent process saved: the images it pulled, and those that did not fit on the disk. */
-  restore(images: readonly FetchedImage[], unfit: readonly UnfitImage[]): void {
+  /** Restores what the previous agent process saved: the images it pulled, and those that it must not pull yet. */
+  restore({ images, refusedImages = [], unfitImages = [] }: KeptWorkloads): void {
     this.#images = images;
     const wait = { waitMs: 0, untilMs: this.#clock.monotonicMs() };
-    for (const { freeBytes, generation, image } of unfit) {
+    for (const { freeBytes, generation, image } of unfitImages) {
       const error = pullFailure(image, "no space left on device");
       this.#backoffs.set(image, { ...wait, error, generation, freeBytes });
     }
+    for (const { error, generation, image } of refusedImages) {
+      this.#backoffs.set(image, endlessBackoff(new UnmappedOwnerError(error), generation));
+    }
+  }
+
+  get refusedImages(): RefusedImage[] {
+    return [...this.#backoffs].flatMap(([image, { error, generation }]) =>
+      error instanceof UnmappedOwnerError && generation ? [{ image, generation, error: error.message }] : []
+    ).slice(0, DEVICE_CONTAINERS_MAX);
   }
 
   get unfitImages(): UnfitImage[] {
@@ -250,6 +270,7 @@ export class FetchedImages {
         const isFull = isFleetError(error, "E_ENGINE_DISK_FULL");
         if (isFull && await this.#makeRoom()) continue;
         if (isFull || error instanceof LostDownloadError) await this.#backOff(image, error, isFull);
+        if (error instanceof UnmappedOwnerError) this.#backoffs.set(image, endlessBackoff(error, options.generation));
         throw error;
       }
     }

@@ -3,7 +3,7 @@ import { assertEquals } from "@std/assert";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
 import { containerOf, entryOf, IMAGE } from "../../../testing/samples/workload_samples.ts";
 import { UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../config.ts";
-import { DiskFullError, engineError, RegistryLimitError } from "../../podman/engine_error.ts";
+import { DiskFullError, engineError, RegistryLimitError, UnmappedOwnerError } from "../../podman/engine_error.ts";
 import { WATCH_MS } from "../plan/deployment_record.ts";
 
 const versionOf = (version: number) => `registry.example/app:${version}`;
@@ -259,5 +259,23 @@ Deno.test("the status names a registry that limits pulls, for as long as that is
       seen.push(await limitAfter(answer));
     }
     assertEquals(seen, ["registry.example", undefined, "registry.example", undefined]);
+  });
+});
+
+Deno.test("an image that Podman cannot unpack is pulled once, also across a restart, until a retry", async () => {
+  await WorkloadWorld.use(async (world) => {
+    const image = versionOf(1);
+    world.engine.registry.set(image, () => Promise.reject(new UnmappedOwnerError("Cannot pull: /index.js")));
+    world.desire([entryOf(1, [containerOf("app", { image })], 1)]);
+    for (const _ of ["first process", "second process"]) {
+      world.begin();
+      await world.clock.advance(25 * 3_600_000);
+      assertEquals([pullsOf(world, image), world.life.view("web-1")?.error], [1, "app: Cannot pull: /index.js"]);
+      await world.end();
+    }
+    world.engine.registry.set(image, "image");
+    world.desire([entryOf(1, [containerOf("app", { image })], 2)]);
+    world.begin();
+    await world.until("the retry", () => world.life.view("web-1")?.phase === "ready");
   });
 });

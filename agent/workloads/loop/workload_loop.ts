@@ -154,7 +154,7 @@ export class WorkloadLoop {
     restarts.restore(this.#keptRestarts);
     changes.restore(kept);
     downtimes.restore(kept);
-    images.restore(kept.images, kept.unfitImages ?? []);
+    images.restore(kept);
     volumes.restore(kept.volumes ?? []);
     identities.restore(kept);
     survey.restore(kept.endedJobs ?? []);
@@ -183,7 +183,8 @@ export class WorkloadLoop {
   }
 
   #collectStateToSave(): KeptWorkloads {
-    const { changes, downtimes, images: { images, unfitImages }, interrupted, survey: { endedJobs } } = this.#parts;
+    const { changes, downtimes, interrupted, survey: { endedJobs } } = this.#parts;
+    const { images, refusedImages, unfitImages } = this.#parts.images;
     const volumes = this.#parts.volumes.kept;
     const identities = this.#parts.identities.kept;
     return {
@@ -193,6 +194,7 @@ export class WorkloadLoop {
       ...downtimes.kept,
       ...interrupted.kept,
       ...unfitImages.length > 0 && { unfitImages },
+      ...refusedImages.length > 0 && { refusedImages },
       ...volumes.length > 0 && { volumes },
       ...identities.length > 0 && { identities },
       ...endedJobs.length > 0 && { endedJobs },
