@@ -165,7 +165,9 @@ function engineOf(
   const folder = `${config.paths.agentStateDirectory}/downloads`;
   const userFiles = podmanUserFiles(config.root, Deno.env.get("HOME"), Deno.uid());
   const downloads = { folder, userFiles, clock: systemClock, log, onPullEnded: trimMemory };
-  return new PodmanEngine(socket, { ...config.podman, ...parts, downloads });
+  // A Podman behind a custom socket may be unable to read the agent's files.
+  const hostsFolder = config.podman?.socket === undefined ? `${config.paths.agentStateDirectory}/hosts` : undefined;
+  return new PodmanEngine(socket, { ...config.podman, ...parts, downloads, hostsFolder });
 }
 
 function formerIdsOf({ deviceId, paths, podman, root }: AgentConfig, log: Logger): Promise<FormerIds> {

@@ -11,10 +11,13 @@
 
 /** In `deploy/containers/`, and in `containers/` of a release. `install.sh` and `takeover.sh` know where each one goes. */
 export const CONTAINER_UNIT_FILES = [
+  "configure-podman.sh",
+  "filter-hosts.sh",
   "fleet-containers-cleanup.service",
   "fleet-containers-start.service",
   "fleet-containers-stop.service",
   "health-check.sh",
+  "hosts-hook.json",
   "podman-restart.conf",
   "podman-service.conf",
   "stop-containers.sh",

@@ -112,6 +112,8 @@ export interface ContainerSpec extends ContainerContent {
   readonly defaultHostname?: string;
   /** The network to join if the container sets `sharedNetwork`. A missing network is created. */
   readonly network?: ContainerNetwork;
+  /** The names of all containers on that network. They win over the same names in the device's `/etc/hosts`. */
+  readonly serviceNames?: readonly string[] | undefined;
   /**
    * Existing volumes to reuse for the image's `VOLUME` paths. A mount in `volumes` at the same path takes precedence.
    */

@@ -213,14 +213,19 @@ export function enginePolicyOf({ dependsOn = [], restartPolicy = "always" }: Wor
  * whatever its name in Podman.
  */
 export function networkOf(container: WorkloadContainer, owner: Ownership, identity?: Identity): ContainerNetwork {
-  const { aliases = [], hostname = identity?.hostname, name } = container;
   const { deployment, deploymentId, deviceId } = owner;
   return {
     name: networkName(owner),
     labels: { [LABELS.device]: deviceId, [LABELS.deploymentId]: deploymentId, [LABELS.deployment]: deployment },
-    names: [...new Set([name, hostname ?? name, ...aliases].map((one) => one.toLowerCase()))],
+    names: dnsNamesOf(container, identity),
     ...defined({ address: identity?.address }),
   };
+}
+
+/** The names under which a container is found on its deployment's shared network. */
+export function dnsNamesOf(container: WorkloadContainer, identity?: Identity): string[] {
+  const { aliases = [], hostname = identity?.hostname, name } = container;
+  return [...new Set([name, hostname ?? name, ...aliases].map((one) => one.toLowerCase()))];
 }
 
 export function networkName({ deploymentId }: Ownership): string {

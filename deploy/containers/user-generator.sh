@@ -1,6 +1,6 @@
 #!/bin/sh
 # A systemd generator that writes the drop-ins for the agent's user alone; those in /etc/systemd/user reach every user.
-# The drop-ins keep an idle Podman from writing to the disk, where even a line in the journal costs up to 250 KiB.
+# Most of them keep an idle Podman from writing to the disk, where even a line in the journal costs up to 250 KiB.
 
 set -eu
 
@@ -49,4 +49,19 @@ Environment="LOGGING=--log-level=warn --events-backend=file"
 LogLevelMax=err
 SyslogLevel=err
 ExecStopPost=-/bin/sh -c '[ "$$SERVICE_RESULT" = success ] || echo "%n: Failed with result $$SERVICE_RESULT, status $$EXIT_STATUS"'
+END
+
+# Podman starts without our settings if their script fails. systemd reads the environment file anew for each command. The
+# file is removed afterwards, or the script would take its own variable for the device's.
+cat >"$units/podman.service.d/harmony-fleet-settings.conf" <<END
+[Service]
+ExecStartPre=-/bin/sh $library/configure-podman.sh %t/harmony-fleet-podman.env
+EnvironmentFile=-%t/harmony-fleet-podman.env
+ExecStopPost=-/bin/rm -f %t/harmony-fleet-podman.env
+END
+
+mkdir -p "$units/fleet-containers-start.service.d"
+cat >"$units/fleet-containers-start.service.d/harmony-fleet-settings.conf" <<END
+[Service]
+ExecStartPre=-/bin/sh $library/configure-podman.sh
 END

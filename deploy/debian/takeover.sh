@@ -17,6 +17,9 @@ UNITS=/etc/systemd/system
 USER_UNITS=/etc/systemd/user
 PODMAN_DROP_IN=$USER_UNITS/podman.service.d/harmony-fleet.conf
 GENERATOR=/etc/systemd/user-generators/harmony-fleet
+HOSTS_HOOK=/usr/share/containers/oci/hooks.d/harmony-fleet.json
+# The configure-podman.sh that is in service writes this file at the next start of Podman, if it is missing.
+PODMAN_SETTINGS=/var/lib/harmony-fleet/home/.config/containers/containers.conf.d/00-harmony-fleet.conf
 ACCOUNT=fleet-agent
 CONTAINERS_STOP=fleet-containers-stop.service
 # Unlike /run/systemd/system, this directory takes precedence over /etc.
@@ -33,7 +36,7 @@ PROBLEM=/run/harmony-fleet/package-problem
 # New files wait in a subdirectory of their destination, so that the switch needs only renames. The link goes last.
 NEXT=.harmony-next
 DESTINATIONS="$LIBRARY $UNITS $UNITS/user@.service.d $USER_UNITS $USER_UNITS/podman-restart.service.d
-${PODMAN_DROP_IN%/*} ${GENERATOR%/*} ${LINK%/*}"
+${PODMAN_DROP_IN%/*} ${GENERATOR%/*} ${HOSTS_HOOK%/*} ${LINK%/*}"
 
 # A power cut or an outage deserves another boot, but an updater that takes the device down must not do so forever.
 TRIES_MAX=3
@@ -115,12 +118,15 @@ stage_program() { ln "$1" "$(staged "$2")" 2>/dev/null || cp "$1" "$(staged "$2"
 stage_podman_files() {
   cp "$PACKAGE/podman-service.conf" "$(staged "$PODMAN_DROP_IN")"
   cp "$PACKAGE/health-check.sh" "$(staged "$LIBRARY/health-check.sh")"
+  cp "$PACKAGE/configure-podman.sh" "$(staged "$LIBRARY/configure-podman.sh")"
   cp "$PACKAGE/user-generator.sh" "$(staged "$GENERATOR")"
   chmod 755 "$(staged "$GENERATOR")"
 }
 
 unstage_podman_files() {
-  for file in "$PODMAN_DROP_IN" "$LIBRARY/health-check.sh" "$GENERATOR"; do rm "$(staged "$file")"; done
+  for file in "$PODMAN_DROP_IN" "$LIBRARY/health-check.sh" "$LIBRARY/configure-podman.sh" "$GENERATOR"; do
+    rm "$(staged "$file")"
+  done
   # shellcheck disable=SC2086 # a list of words
   sync --file-system $DESTINATIONS
 }
@@ -158,6 +164,9 @@ stage() {
   cp "$PACKAGE/fleet-containers-start.service" "$(staged "$USER_UNITS/fleet-containers-start.service")"
   cp "$PACKAGE/fleet-containers-cleanup.service" "$(staged "$USER_UNITS/fleet-containers-cleanup.service")"
   cp "$PACKAGE/podman-restart.conf" "$(staged "$USER_UNITS/podman-restart.service.d/harmony-fleet.conf")"
+  # The hook acts only when a container starts, and ignores a failure of its script.
+  cp "$PACKAGE/filter-hosts.sh" "$(staged "$LIBRARY/filter-hosts.sh")"
+  cp "$PACKAGE/hosts-hook.json" "$(staged "$HOSTS_HOOK")"
   stage_podman_files
   # shellcheck disable=SC2086 # a list of words
   sync --file-system $DESTINATIONS
@@ -200,7 +209,7 @@ FLEET_LIBRARY=$LIBRARY/$NEXT exec $(staged "$GENERATOR") "\$@"
 END
   chmod 755 "$TRIAL_GENERATOR"
   if restart_podman; then return 0; fi
-  rm "$TRIAL_GENERATOR"
+  rm -f "$TRIAL_GENERATOR" "$PODMAN_SETTINGS"
   if restart_podman; then exit 1; fi
   # A device that runs no containers may have a broken Podman for years, and must still get new updaters.
   echo 'keeping the earlier files for Podman, which does not answer with those either'
@@ -354,7 +363,7 @@ finish() {
   # shellcheck disable=SC2086 # a list of words
   [ -z "$on_trial" ] || systemctl stop $on_trial
   if [ -e "$TRIAL_GENERATOR" ]; then
-    rm "$TRIAL_GENERATOR"
+    rm -f "$TRIAL_GENERATOR" "$PODMAN_SETTINGS"
     restart_podman
   fi
   settle

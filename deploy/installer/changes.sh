@@ -52,7 +52,11 @@ put_parent() {
   [ -d "$root$1" ] || [ "$dry" = yes ] || mkdir -p -- "$root$1"
 }
 
-temp_of() { printf '%s/%s.%s' "$root${1%/*}" "$TEMP" "${1##*/}"; }
+temp_of() {
+  printf '%s/%s.%s' "$root${1%/*}" "$TEMP" "${1##*/}"
+  # Podman reads even hidden *.json files as hooks, and starts no container if one is incomplete.
+  [ "$1" != "$HOSTS_HOOK" ] || printf .part
+}
 
 # publish PATH MODE OWNER:GROUP: renames the staged file into place.
 publish() {

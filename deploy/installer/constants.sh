@@ -44,6 +44,9 @@ PROXY_PODMAN=/etc/systemd/user/podman.service.d/harmony-fleet-proxy.conf
 # The fleet's apt repository. While APT_SOURCE exists, a system upgrade installs $PACKAGE from it.
 APT_SOURCE=/etc/apt/sources.list.d/harmony-fleet.sources
 APT_KEY=/etc/apt/keyrings/harmony-fleet.asc
+HOSTS_HOOK=/usr/share/containers/oci/hooks.d/harmony-fleet.json
+# Written by configure-podman.sh.
+PODMAN_SETTINGS=$STATE/home/.config/containers/containers.conf.d/00-harmony-fleet.conf
 USER_GENERATOR=/etc/systemd/user-generators/harmony-fleet
 # What starts, checks and stops containers, as NAME-IN-RELEASE:PATH. Each file needs only those before it.
 CONTAINERS_STOP=fleet-containers-stop.service
@@ -55,6 +58,9 @@ fleet-containers-cleanup.service:/etc/systemd/user/fleet-containers-cleanup.serv
 podman-restart.conf:/etc/systemd/user/podman-restart.service.d/harmony-fleet.conf
 podman-service.conf:/etc/systemd/user/podman.service.d/harmony-fleet.conf
 health-check.sh:$LIBRARY/health-check.sh
+filter-hosts.sh:$LIBRARY/filter-hosts.sh
+hosts-hook.json:$HOSTS_HOOK
+configure-podman.sh:$LIBRARY/configure-podman.sh
 user-generator.sh:$USER_GENERATOR"
 # A release lists this file if its compiled programs are laid out for pages larger than 4 KiB.
 LARGE_PAGES=bin/aarch64/LARGE-PAGES

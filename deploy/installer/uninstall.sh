@@ -19,6 +19,7 @@ uninstall() {
   remove_lowest_port
   unshare_proxy
   [ "$live" = no ] || reload_podman
+  remove "$PODMAN_SETTINGS"
   remove_apt_source
   [ "$live" = no ] || [ "$dry" = yes ] || systemctl daemon-reload
   remove "$AGENT_LINK"

@@ -10,6 +10,7 @@ import { SECRET_MODE_DEFAULT, STOP_SIGNALS } from "../../../contracts/containers
 import { defined } from "../../../contracts/core/defined.ts";
 import { mountRecordText, MOUNTS_ANNOTATION } from "../volumes/mount_points.ts";
 import type { AnonymousVolume, ContainerNetwork, ContainerSpec } from "../port.ts";
+import { hostsAnnotations, type SpecWithHosts } from "./base_hosts.ts";
 
 function mountOptions({ checkout, readOnly }: ContentVolume): string[] {
   const access = readOnly ? "ro" : "rw";
@@ -61,7 +62,7 @@ export interface MountedSecret {
  * @param files The secrets that hold the container's files
  */
 export function specGenerator(
-  spec: ContainerSpec,
+  spec: SpecWithHosts,
   log: LogSettings,
   declared: readonly string[] = [],
   files: readonly MountedSecret[] = [],
@@ -120,12 +121,14 @@ function macAddressOf(address: string): string {
   return `02:00:${octets.join(":")}`;
 }
 
-function networkOf({ extraHosts, hostname, network, networkMode, sysctls }: ContainerSpec): Record<string, unknown> {
+function networkOf(spec: SpecWithHosts): Record<string, unknown> {
+  const { baseHostsFile, extraHosts, hostname, network, networkMode, sysctls } = spec;
   const nsmode = network === undefined ? networkMode : "bridge";
   return defined({
     netns: nsmode && { nsmode },
     Networks: network && { [network.name]: networkOptions(network) },
     hostname,
+    base_hosts_file: baseHostsFile,
     hostadd: extraHosts?.map(({ address, name }) => `${name}:${address}`),
     sysctl: sysctls,
   });
@@ -179,10 +182,11 @@ function mountsOf(spec: ContainerSpec): Record<string, unknown> {
   });
 }
 
-function annotationsOf(spec: ContainerSpec, files: readonly MountedSecret[]): Record<string, string> {
+function annotationsOf(spec: SpecWithHosts, files: readonly MountedSecret[]): Record<string, string> {
   const mounted = [...mountedSecrets(spec), ...files].map(({ Target }) => Target);
   return {
     [MOUNTS_ANNOTATION]: mountRecordText(spec, mounted),
+    ...hostsAnnotations(spec),
     // Podman's user has access to hardware through a supplementary group, so the container must keep that user's
     // groups.
     ...spec.devices?.length ? { "run.oci.keep_original_groups": "1" } : {},

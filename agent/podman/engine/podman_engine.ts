@@ -12,6 +12,7 @@ import { filesOf } from "../../../lib/packed_files.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../../config.ts";
 import { PodmanCheckoutStorage } from "../checkout/podman_checkout_storage.ts";
 import { VolumeCheckouts } from "../checkout/volume_checkouts.ts";
+import { withBaseHosts } from "../containers/base_hosts.ts";
 import { ContainerFiles } from "../containers/container_files.ts";
 import { asKilled, DeadContainers } from "../containers/dead_containers.ts";
 import { isNodeRemoved } from "../containers/device_nodes.ts";
@@ -128,6 +129,8 @@ interface PodmanEngineOptions {
   readonly registryAuthFile?: string | undefined;
   /** The settings for resumable downloads. Without them, Podman downloads every image itself, within a fixed time. */
   readonly downloads?: DownloadSettings | undefined;
+  /** The folder for the versions of the device's `/etc/hosts` that lack the names of services. */
+  readonly hostsFolder?: string | undefined;
   /** Keeps some disk space in reserve, and frees it when the disk is full. If omitted, no space is reserved. */
   readonly loans?: ReserveLoans | undefined;
   /**
@@ -166,6 +169,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly #fullDiskStops: FullDiskStops;
   readonly #logSettings: LogSettings;
   readonly #registryAuthFile: string | undefined;
+  readonly #hostsFolder: string | undefined;
   readonly #machineRoot: string;
   readonly #commands: PodmanEngineOptions["commands"];
   readonly #lastWords: PodmanEngineOptions["lastWords"];
@@ -190,6 +194,7 @@ export class PodmanEngine implements ContainerEngine {
     this.#logSettings = { size, ...options.lastWords && { driver: "k8s-file" } };
     this.#loans = options.loans;
     this.#registryAuthFile = options.registryAuthFile;
+    this.#hostsFolder = options.hostsFolder;
     this.#machineRoot = options.machineRoot ?? "";
     const editor = new FileEditor(this.#api, this.#machineRoot);
     this.networking = new PodmanNetworking(this.#api, this.#machineRoot, editor);
@@ -541,8 +546,9 @@ export class PodmanEngine implements ContainerEngine {
     const spec = await this.networking.adaptSpec({ ...given, labels }, versions);
     if (spec.network !== undefined) await this.#ensureNetwork(spec.network);
     const send = (sent: ContainerSpec) =>
-      this.#files.lend(filesOf(sent), (files) => {
-        const body = specGenerator(sent, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {}), files);
+      this.#files.lend(filesOf(sent), async (files) => {
+        const complete = await withBaseHosts(sent, this.#hostsFolder);
+        const body = specGenerator(complete, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {}), files);
         return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
       });
     const withLowPorts = await this.networking.withLowPorts(spec, versions);

@@ -263,7 +263,7 @@ function requirePlanned<T>(value: T | null | undefined): T {
  * @throws {StepFailure} if the creation fails, or a bind mount would expose a protected path of the device
  */
 export async function createContainer(slot: SlotPlan, name: string, options: ApplyOptions): Promise<string> {
-  const { imageId, owner, wanted } = slot;
+  const { imageId, owner, serviceNames, wanted } = slot;
   const { engine, exposedBinds, identities, onProgress, secrets, survey } = options;
   for (const { source, type } of wanted?.volumes ?? []) {
     const exposed = type === "bind" ? await callEngine("create", () => exposedBinds(source)) : undefined;
@@ -278,7 +278,7 @@ export async function createContainer(slot: SlotPlan, name: string, options: App
   const create = (image: string) =>
     identities.create(owner, container, (identity) => {
       const spec = containerSpec(container, owner, name, identity);
-      return engine.create({ ...spec, image, inheritedVolumes: survey.volumesOf(owner) });
+      return engine.create({ ...spec, image, serviceNames, inheritedVolumes: survey.volumesOf(owner) });
     });
   const id = await callEngine("create", () =>
     create(imageId ?? container.image).catch((error) => {

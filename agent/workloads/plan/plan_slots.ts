@@ -8,7 +8,7 @@
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import type { AnonymousVolume, CheckoutRequest, EngineContainer } from "../../podman/port.ts";
-import { type Ownership, ownershipOf, podmanName, specDigests } from "../container_labels.ts";
+import { dnsNamesOf, type Ownership, ownershipOf, podmanName, specDigests } from "../container_labels.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
 import { belongsTo, containerOf, isNamed, type Owned, runOf, seemsInService } from "./deployment_record.ts";
 
@@ -56,6 +56,8 @@ export interface SlotPlan {
   readonly imageId?: string | undefined;
   /** The container's checked-out volumes to which some container of its workload can write. */
   readonly writableCheckouts?: readonly string[];
+  /** The DNS names of the workload's containers, if this container shares their network. */
+  readonly serviceNames?: readonly string[];
   /** Set if the container has named volumes, and its workload comes back because another has failed. */
   readonly undoneFailure?: CheckoutRequest["failure"];
   readonly state: SlotState;
@@ -129,8 +131,13 @@ export function slotOf(
     owner,
     wanted,
     ...writableCheckouts.length > 0 && { writableCheckouts },
+    ...wanted.sharedNetwork && { serviceNames: serviceNamesOf(workload) },
     ...undoneFailure && { undoneFailure },
   };
+}
+
+function serviceNamesOf({ containers }: Workload): string[] {
+  return containers.filter(({ sharedNetwork }) => sharedNetwork).flatMap((container) => dnsNamesOf(container));
 }
 
 /**

@@ -35,7 +35,7 @@ esac'
 for step in try finish; do PATH=$PWD/bin:$PATH SOAK_SECONDS=0 sh takeover.sh $step >>log 2>&1 || :; done
 readlink usr/local/sbin/fleet-updater | sed 's/.*-v//'
 cat run/harmony-fleet/package-problem 2>/dev/null || :
-find etc run usr/lib/harmony-fleet -type f | grep -E 'containers|generators|health|[.]conf$' | sort`;
+find etc run usr/lib/harmony-fleet usr/share -type f | grep -E 'containers|generators|health|hosts|configure|[.]conf$' | sort`;
 
 /** Returns the selected version, any problem, and the files in service that start and stop containers. `fault` is a `case` branch over the arguments of systemctl. `afterwards` is a command whose output comes last. */
 function boot(fault = "", afterwards = ""): string {
@@ -58,8 +58,11 @@ Deno.test(`a sound package takes over${skipped}`, { ignore }, () => {
     "etc/systemd/user/fleet-containers-start.service",
     "etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
     "etc/systemd/user/podman.service.d/harmony-fleet.conf",
+    "usr/lib/harmony-fleet/configure-podman.sh",
+    "usr/lib/harmony-fleet/filter-hosts.sh",
     "usr/lib/harmony-fleet/health-check.sh",
     "usr/lib/harmony-fleet/stop-containers.sh",
+    "usr/share/containers/oci/hooks.d/harmony-fleet.json",
   ]);
 });
 
@@ -72,7 +75,7 @@ Deno.test(`a unit that systemd could not queue at the next boot does not take ov
 });
 
 Deno.test(`the user's manager ends up with the new generator only after a takeover${skipped}`, { ignore }, () => {
-  assertMatch(boot("", "stat -c '%a %n' $(cat loaded)"), /\.sh\n755 etc\/systemd\/user-generators\/harmony-fleet$/);
+  assertMatch(boot("", "stat -c '%a %n' $(cat loaded)"), /\.json\n755 etc\/systemd\/user-generators\/harmony-fleet$/);
   assertMatch(boot("start*updater*) exit 5 ;;", "wc -l <loaded"), /\n0$/);
 });
 
@@ -80,6 +83,12 @@ Deno.test(`a package with which Podman does not start or answer does not take ov
   for (const request of ["*restart?podman*", "ask-podman"]) {
     assertMatch(boot(`${request}) test ! -s loaded ;;`, "wc -l <loaded"), /^1\.0\.0\n.*Podman does not answer.*\n0$/);
   }
+});
+
+Deno.test(`settings that Podman refuses are removed with the package that wrote them${skipped}`, { ignore }, () => {
+  const settings = "var/lib/harmony-fleet/home/.config/containers/containers.conf.d/00-harmony-fleet.conf";
+  const fault = `ask-podman) test ! -s loaded || install -D /dev/null ${settings}; test ! -e ${settings} ;;`;
+  assertMatch(boot(fault, `test ! -e ${settings}`), /^1\.0\.0\n.*Podman does not answer/);
 });
 
 Deno.test(`a Podman that was broken before keeps its files, and the updater takes over${skipped}`, { ignore }, () => {

@@ -11,6 +11,7 @@ import { CANDIDATES } from "./candidates.ts";
 import { CLOCKS } from "./clock.ts";
 import { COMPOSE_STACK } from "./compose_stack.ts";
 import { DISK_USE } from "./disk_use.ts";
+import { DOCKER_DIFFERENCES, LATE_MOUNTS } from "./docker_differences.ts";
 import { BROWSER_ALONE, EVERYDAY_JOBS } from "./everyday_jobs.ts";
 import { FAULTS } from "./faults.ts";
 import { FIGURES } from "./figures.ts";
@@ -85,6 +86,8 @@ export const SCENARIOS: readonly Scenario[] = [
   DISK_USE,
   ...GRANTS,
   ...STACKS,
+  LATE_MOUNTS,
+  DOCKER_DIFFERENCES,
   STABLE_ADDRESSES,
   DOWNGRADED_ADDRESSES,
   COMPOSE_STACK,

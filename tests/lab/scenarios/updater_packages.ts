@@ -15,7 +15,10 @@ const RECORDS = "/var/lib/harmony-fleet/updater";
 
 /** A release in which updater, Deno and all units change. */
 function allNew(version: string): PackageChanges {
-  return { runtime: RUNTIME, edit: `echo '# ${version}' | tee -a systemd/* containers/*` };
+  return {
+    runtime: RUNTIME,
+    edit: `echo '# ${version}' | tee -a systemd/* containers/*.conf containers/*.service containers/*.sh`,
+  };
 }
 
 async function assertAllNew({ device, denoPath }: LabFleet, version: string): Promise<void> {
