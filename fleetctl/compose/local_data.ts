@@ -47,11 +47,16 @@ interface Folder {
  * left out, because a release that drops a shipped file takes it away from the devices.
  *
  * @param paths The files that would ship, relative to the folder
+ * @param tooLarge The files that are too large to ship. A database among them may have shipped while it was smaller
  */
-export async function reportLocalData({ field, shown, source }: Folder, paths: readonly string[]): Promise<void> {
+export async function reportLocalData(
+  { field, shown, source }: Folder,
+  paths: readonly string[],
+  tooLarge: readonly string[],
+): Promise<void> {
   const show = (path: string) => `${shown.replace(/\/$/, "")}/${path}`;
   const databases: string[] = [];
-  for (const path of paths) if (await isDatabaseOrJournal(join(source, path))) databases.push(path);
+  for (const path of [...tooLarge, ...paths]) if (await isDatabaseOrJournal(join(source, path))) databases.push(path);
   const tracked = await trackedByGit(source, databases);
   const state = tracked === undefined ? "is in no repository that Git can read here" : "Git does not track";
   for (const path of databases.filter((path) => !tracked?.includes(path))) {

@@ -1,4 +1,5 @@
 import { Buffer } from "node:buffer";
+import { randomBytes } from "node:crypto";
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { missingProgram } from "../../testing/find_program.ts";
 import { convert, converted, noted, web } from "../../testing/fleetctl/compose_projects.ts";
@@ -46,9 +47,20 @@ Deno.test("only a waiver that names a database ships it", async () => {
   assertEquals(first.volumes?.[0]?.checkout?.files?.map(({ target }) => target), ["/a.db", "/b.db"]);
 });
 
-Deno.test("from-compose refuses the journal of a database that is too large to ship", async () => {
+Deno.test("from-compose refuses a database that is too large to ship, and its journal", async () => {
   const files = { "data/big": Buffer.concat([SQLITE], 600_000), "data/big-wal": "" };
-  assertEquals(refused((await convert(project(), files, "--waive volumes")).err), ["data/big-wal"]);
+  assertEquals(refused((await convert(project(), files, "--waive volumes")).err), ["data/big", "data/big-wal"]);
+});
+
+Deno.test("from-compose warns of a database that is too large to ship, even if no other file ships", async () => {
+  for (const big of [Buffer.concat([SQLITE], 600_000), Buffer.concat([SQLITE, randomBytes(200_000)])]) {
+    const files = { "data/big": big, "data/video": Buffer.alloc(600_000) };
+    const { err } = await convert(project(), files);
+    assertEquals(refused(err), ["data/big"]);
+    assertStringIncludes(err, "save their data first");
+    const { first } = await converted(project(), files, "--waive volumes --waive data/big");
+    assertEquals(first.volumes?.[0]?.checkout, {});
+  }
 });
 
 Deno.test("from-compose ships a database in a folder that is read-only, or is no checkout", async () => {

@@ -29,6 +29,8 @@ export interface ReadOptions {
   readonly hidden: readonly string[];
   /** Whether the files are for a checkout, in which a subfolder without other files keeps its placeholder. */
   readonly isCheckout?: boolean;
+  /** Called for each regular file that is too large for a manifest, with its path relative to the path that is read. */
+  readonly onTooLarge?: (path: string) => void;
 }
 
 interface Found {
@@ -78,7 +80,7 @@ async function readFiles(
   path: string,
   target: string,
   field: Field,
-  { hidden, isCheckout = false }: ReadOptions,
+  { hidden, isCheckout = false, onTooLarge }: ReadOptions,
 ): Promise<ContainerFile[]> {
   const files: ContainerFile[] = [];
   const placeholders: Found[] = [];
@@ -93,7 +95,9 @@ async function readFiles(
     } else if (found.info.isDirectory) {
       field.note(isCheckout ? "emptySubfolder" : "emptyFolder", relative(field.file.folder, found.path));
     } else {
-      files.push(...await readFile(found, targetOf(found.path), field));
+      const read = await readFile(found, targetOf(found.path), field);
+      if (read.length === 0 && found.info.isFile) onTooLarge?.(relative(path, found.path));
+      files.push(...read);
     }
   }
   // Placeholders come last, so that a waiver for too many of them drops no other file.

@@ -283,9 +283,11 @@ async function readCheckout(mount: LocalPath, context: MountContext): Promise<Ch
   const candidates = [...new Set(views.flat())];
   mount.field.file.budget.spend({ sizeBytes: candidates.length * views.flat().length });
   const hidden = candidates.filter((path) => views.every((view) => isHidden(path, view)));
-  const files = await readMount(mount, { hidden, isCheckout: true });
+  const tooLarge: string[] = [];
+  const files = await readMount(mount, { hidden, isCheckout: true, onTooLarge: (path) => tooLarge.push(path) });
+  const paths = files.map(({ target }) => posix.relative(mount.target, target));
+  if (mount.isWritten) await reportLocalData(mount, paths, tooLarge);
   if (files.length === 0) return {};
-  if (mount.isWritten) await reportLocalData(mount, files.map(({ target }) => posix.relative(mount.target, target)));
   return { files: files.map((file) => ({ ...file, target: `/${posix.relative(mount.target, file.target)}` })) };
 }
 
