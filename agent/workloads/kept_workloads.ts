@@ -202,6 +202,8 @@ const keptWorkload = object({
   imageIds: optional(map(containerName, slotText, DEPLOYMENT_CONTAINERS_MAX)),
   /** The last known health of this workload. The agent updates it only while the workload is the current one. */
   wasHealthy: optional(flag),
+  /** The jobs that a rollback to this workload after crashes leaves out. They have no container, and count as done. */
+  skippedJobs: optional(list(containerName, DEPLOYMENT_CONTAINERS_MAX)),
 });
 export type Workload = Decoded<typeof keptWorkload>;
 

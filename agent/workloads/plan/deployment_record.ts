@@ -56,10 +56,15 @@ export const revisionOf = memoize(({ containers, revision }: Workload): string =
   return canonicalDigest({ contents, revision });
 });
 
+/** The containers that must exist while a workload is in service. */
+export function requiredContainers({ containers, skippedJobs = [] }: Workload): WorkloadContainer[] {
+  return containers.filter(({ name }) => !skippedJobs.includes(name));
+}
+
 /** Whether a container was created from a workload. */
-export function belongsTo({ containers, generation }: Workload, { owner }: Pick<Owned, "owner">): boolean {
-  const wanted = containers.find(({ name }) => name === owner.container);
-  return wanted !== undefined && matchesSpec(owner, specDigests(wanted), generation);
+export function belongsTo(workload: Workload, { owner }: Pick<Owned, "owner">): boolean {
+  const wanted = containerOf(workload, owner);
+  return wanted !== undefined && matchesSpec(owner, specDigests(wanted), workload.generation);
 }
 
 /** Whether a container has its final name, and not the temporary name of a replacement. */
@@ -135,7 +140,7 @@ function isOutdated({ current, switching }: DeploymentRecord, desired: Workload 
 }
 
 export function containerOf(workload: Workload | undefined, { container }: Ownership): WorkloadContainer | undefined {
-  return workload?.containers.find(({ name }) => name === container);
+  return workload && requiredContainers(workload).find(({ name }) => name === container);
 }
 
 function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Owned[]): DeploymentRecord {

@@ -8,7 +8,7 @@ import type { WorkloadContainer } from "../../../contracts/containers/podman_wor
 import type { EngineContainer } from "../../podman/port.ts";
 import { enginePolicyOf } from "../container_labels.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
-import { belongsTo, containerOf, isNamed, revisionOf } from "./deployment_record.ts";
+import { belongsTo, containerOf, isNamed, requiredContainers, revisionOf } from "./deployment_record.ts";
 import {
   hasEnded,
   hasSucceeded,
@@ -97,7 +97,7 @@ export function planChange(
   const { current, deploymentId, switching, takenBack } = record;
   const isResumed = switching?.next !== undefined;
   const staying = own.filter((one) => isNamed(one) && belongsTo(workload, one));
-  const incoming = workload.containers.flatMap((wanted): Incoming[] => {
+  const incoming = requiredContainers(workload).flatMap((wanted): Incoming[] => {
     const slot = slotOf(deviceId, record, workload, wanted);
     if (staying.some(({ owner }) => owner.container === wanted.name)) return [];
     // A missing container that is the same in both workloads is not part of the change, because `planUpkeep` recreates

@@ -8,6 +8,7 @@ import type { DeploymentRecord } from "../kept_workloads.ts";
 import { afterListing, recordFailedRollback, type SeenInService, withCloseLook } from "./deployment_record.ts";
 import type { ChangePlan } from "./plan_change.ts";
 import type { PassPlan } from "./plan_pass.ts";
+import { withSkippedJobs } from "./plan_reruns.ts";
 import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
 
 /** The restart history of containers. Each method takes a `slot`, which is the plan for one container. */
@@ -67,7 +68,9 @@ export function planRecords(
     if (trials.has(id)) continue;
     const kept = change?.isGoingBack && hasFailed(change) ? recordFailedRollback(record, revision) : record;
     const own = slots.filter(({ owner }) => owner.deploymentId === id);
-    const next = afterListing(kept, revision, seenIn(own, restarts), nowMs);
+    const listed = afterListing(kept, revision, seenIn(own, restarts), nowMs);
+    const beginsRollback = kept.takenBack === undefined && listed.takenBack !== undefined;
+    const next = beginsRollback ? withSkippedJobs(listed, [...records.values()]) : listed;
     records.set(id, withCloseLook(next, before.get(id), nowMs));
     if (next.takenBack === record.takenBack) continue;
     // A rollback has just been decided or given up. That changes which workload should run, so the containers must be

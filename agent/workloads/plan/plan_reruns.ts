@@ -8,6 +8,7 @@
  *
  * @module
  */
+import { sameContainers } from "../../../contracts/containers/container_content.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
@@ -72,9 +73,35 @@ export function withSuccessorRun(
   const old = current.containers.find((container) => container.name === name);
   if (old === undefined || !isAwaitedJob(name, current.containers)) return record;
   const siblings = current.containers.filter((container) => container !== old);
-  const neighbours = records.filter((other) => other.deploymentId !== deploymentId).flatMap(containersOf);
+  const neighbours = neighboursOf(deploymentId, records);
   if (!hasSharedOutput(old, [...siblings, ...neighbours])) return record;
   return { ...record, reruns: { ...reruns, [name]: {} } };
+}
+
+/**
+ * Notes the jobs that a rollback after crashes must skip, because they write only to volumes of their own. The crashing
+ * release has removed their containers, so the rollback would otherwise create and run them like any other container.
+ *
+ * @param records The records of all deployments on the device
+ */
+export function withSkippedJobs(record: DeploymentRecord, records: readonly DeploymentRecord[]): DeploymentRecord {
+  const { current, deploymentId, previous } = record;
+  if (current === undefined || previous === undefined) return record;
+  const neighbours = neighboursOf(deploymentId, records);
+  const skipped = previous.containers.filter((old) => {
+    const isUnchanged = current.containers.some((one) => sameContainers({ containers: [one] }, { containers: [old] }));
+    if (isUnchanged || !isAwaitedJob(old.name, previous.containers)) return false;
+    const siblings = previous.containers.filter((container) => container !== old);
+    const writes = old.volumes?.some(({ readOnly }) => !readOnly);
+    return writes && !hasSharedOutput(old, [...siblings, ...neighbours]);
+  });
+  const skippedJobs = skipped.length === 0 ? undefined : skipped.map(({ name }) => name);
+  return { ...record, previous: defined({ ...previous, skippedJobs }) };
+}
+
+/** The containers of the device's other deployments. */
+function neighboursOf(deploymentId: string, records: readonly DeploymentRecord[]): WorkloadContainer[] {
+  return records.filter((other) => other.deploymentId !== deploymentId).flatMap(containersOf);
 }
 
 /** The containers that a deployment has in service, and those to which it is switching. */

@@ -2,6 +2,7 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import {
   app,
+  crash,
   desire,
   idOf,
   publish,
@@ -376,6 +377,78 @@ test(
   },
   stack("1", BACKUP),
 );
+
+/** Releases version 2, whose server passes its startup check and then keeps crashing. */
+async function crashRelease(world: WorkloadWorld, release: WorkloadContainer[], more: { rollBack?: boolean } = {}) {
+  desire(world, release, more);
+  await finish(world, "build 2");
+  await until(world, "ready");
+  await crash(world, "2");
+}
+
+test("crashes roll no release with a backup job back by default", async (world) => {
+  await crashRelease(world, stack("2", BACKUP));
+  assertEquals([runs(world), view(world)?.reason], [["web 2"], "ContainerRestarts"]);
+}, stack("1", BACKUP));
+
+test(
+  "a rollback after crashes skips a backup job, also after a reboot and once its version is desired",
+  async (world) => {
+    await crashRelease(world, stack("2", BACKUP), { rollBack: true });
+    await assertRuns(world, ["web 1"]);
+    assertEquals([view(world)?.reason, view(world)?.healthy], ["RolledBack", true]);
+    reboot(world);
+    world.begin();
+    await assertRuns(world, ["web 1"], 60_000);
+    desire(world, stack("1", BACKUP));
+    await until(world, "ready");
+    assertEquals([runs(world), names(world)], [["web 1"], ["web-1.web"]]);
+  },
+  stack("1", BACKUP),
+);
+
+test("a rollback after crashes still skips a backup job if a power cut interrupts it", async (world) => {
+  desire(world, stack("2", BACKUP), { rollBack: true });
+  await finish(world, "build 2");
+  await until(world, "ready");
+  await crash(world, "2", 2);
+  world.engine.restart(idOf(world, "web"));
+  await world.until("the old server's trial", () => runs(world).includes("web 1") && idOf(world, "web_next") !== "");
+  // The agent dies in its next call.
+  world.engine.before = () => new Promise(() => {});
+  await world.clock.advance(10_000);
+  world.engine.before = () => {};
+  reboot(world);
+  world.begin();
+  await assertRuns(world, ["web 1"], 60_000);
+  assertEquals(names(world), ["web-1.web"]);
+}, stack("1", BACKUP));
+
+test("the next release runs a job that was skipped after crashes, and its rollback does not", async (world) => {
+  await crashRelease(world, stack("2", BACKUP), { rollBack: true });
+  desire(world, stack("3").with(0, job("build", "1", BACKUP)));
+  await finish(world, "build 1");
+  await finish(world, "web 3", 1);
+  await assertRuns(world, ["web 1"]);
+  assertEquals(names(world), ["web-1.web"]);
+}, stack("1", BACKUP));
+
+test("a rollback after crashes keeps a backup job that the release has not changed", async (world) => {
+  const original = world.engine.named("web-1.build");
+  desire(world, stack("2").with(0, job("build", "1", BACKUP)), { rollBack: true });
+  await until(world, "ready");
+  await crash(world, "2");
+  await assertRuns(world, ["web 1"]);
+  assertEquals(world.engine.named("web-1.build"), original);
+}, stack("1", BACKUP));
+
+for (const [kind, mounts] of [["whose volume is shared", volume(false)], ["that only reads", volume(true)]] as const) {
+  test(`a rollback after crashes runs an old job ${kind}`, async (world) => {
+    await crashRelease(world, stack("2", mounts), { rollBack: true });
+    await finish(world, "build 1");
+    await assertRuns(world, ["web 1"]);
+  }, stack("1", mounts));
+}
 
 test("a job that also writes to a folder of the host runs again", async (world) => {
   await failRelease(world, stack("2", TO_HOST));

@@ -10,7 +10,15 @@ import type { WorkloadContainer } from "../../../contracts/containers/podman_wor
 import type { AnonymousVolume, CheckoutRequest, EngineContainer } from "../../podman/port.ts";
 import { dnsNamesOf, type Ownership, ownershipOf, podmanName, specDigests } from "../container_labels.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
-import { belongsTo, containerOf, isNamed, type Owned, runOf, seemsInService } from "./deployment_record.ts";
+import {
+  belongsTo,
+  containerOf,
+  isNamed,
+  type Owned,
+  requiredContainers,
+  runOf,
+  seemsInService,
+} from "./deployment_record.ts";
 
 export type Step =
   /**
@@ -200,7 +208,7 @@ export function planUpkeep(
   const findServing = (name: string) => inService.get(name)?.find(isNamed) ?? inService.get(name)?.[0];
   const slots = current === undefined
     ? [...inService.values()].flat().map((one) => planUnrecorded(record, aim, one, facts))
-    : current.containers.map((wanted) => {
+    : requiredContainers(current).map((wanted) => {
       const isBack = (aim ?? record.switching ?? record.takenBack) !== undefined;
       const slot = {
         ...slotOf(deviceId, record, current, wanted),

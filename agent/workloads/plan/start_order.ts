@@ -57,7 +57,8 @@ export function awaitedBy({ dependsOn = [] }: WorkloadContainer, workload: Workl
       const wanted = one.owner.container === dependency.name ? containerOf(workload, one.owner) : undefined;
       return wanted !== undefined && meets(one.container, wanted, dependency) && belongsTo(workload, one);
     });
-  return dependsOn.filter((dependency) => !isMet(dependency)).map(({ name }) => name);
+  const required = dependsOn.filter(({ name }) => !workload.skippedJobs?.includes(name));
+  return required.filter((dependency) => !isMet(dependency)).map(({ name }) => name);
 }
 
 /** The names of the containers that `name` depends on, directly or through others. */
