@@ -19,22 +19,29 @@ spec: {groups: [${GROUP}]}
 /** Runs `fleetctl` and gives back what it printed. */
 export type Fleetctl = (...args: readonly string[]) => Promise<string>;
 
+/** Runs `fleetctl`, and gives back its result whatever the exit code. */
+export type RunFleetctl = (args: readonly string[]) => ReturnType<FleetctlProgram["run"]>;
+
 /** The fleet of a device with the operator at work. */
-export async function withOperator(lab: LabFleet, story: (fleetctl: Fleetctl) => Promise<void>): Promise<void> {
+export async function withOperator(
+  lab: LabFleet,
+  story: (fleetctl: Fleetctl, run: RunFleetctl) => Promise<void>,
+): Promise<void> {
   const { directory, operatorPassword: password, server: { url } } = lab.fleet;
   const login = { directory, servers: [url], user: "operator", password };
   const program = await FleetctlProgram.create(login);
   await using operator = await FleetOperator.create({ ...login, fleetSize: 10 });
   operator.start();
+  const run: RunFleetctl = (args) => program.run(args, { cwd: directory });
   const fleetctl: Fleetctl = async (...args) => {
-    const { code, err, out } = await program.run(args, { cwd: directory });
+    const { code, err, out } = await run(args);
     if (code !== 0) throw new Error(`fleetctl ${args.join(" ")} exited with ${code}: ${err}${out}`);
     return out;
   };
   await waitUntil("the device to be known", async () => (await program.run(["get", "device", DEVICE_ID])).code === 0);
   await Deno.writeTextFile(`${directory}/device.yaml`, DEVICE_FILE);
   await fleetctl("apply", "-f", "device.yaml");
-  await story(fleetctl);
+  await story(fleetctl, run);
 }
 
 /** Waits until a run has ended. @returns phase, reason, and its counts of targets */

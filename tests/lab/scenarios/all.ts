@@ -38,6 +38,7 @@ import { BEHIND_A_PROXY } from "./proxy.ts";
 import { REAL_STACK } from "./real_stack.ts";
 import { REBOOTS } from "./reboots.ts";
 import { RECOVERY } from "./recovery.ts";
+import { RECURRING_WORK } from "./recurring_work.ts";
 import { REPORTED_FIELDS } from "./reported_fields.ts";
 import { RESUMED_PULLS } from "./resumed_pulls.ts";
 import { DOWNGRADED_ADDRESSES, STABLE_ADDRESSES } from "./stable_addresses.ts";
@@ -88,6 +89,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...STACKS,
   LATE_MOUNTS,
   DOCKER_DIFFERENCES,
+  ...RECURRING_WORK,
   STABLE_ADDRESSES,
   DOWNGRADED_ADDRESSES,
   COMPOSE_STACK,
