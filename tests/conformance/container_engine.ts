@@ -380,7 +380,8 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
         await world.exit(await only(world, "worker"), code);
         world.restartAfter?.(id, code);
         await waitUntil("the restart", async () => {
-          const { phase, restarts } = await only(world, "worker");
+          const { exitCode, phase, restarts = 0 } = await only(world, "worker");
+          if (phase !== "running") assertEquals([phase, exitCode, restarts], ["exited", code, index]);
           return phase === "running" && restarts === index + 1;
         }, 30_000);
         const { health, previousExitCode } = await only(world, "worker");

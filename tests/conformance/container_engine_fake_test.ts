@@ -66,6 +66,23 @@ for (const { name, run } of ENGINE_SUITE) {
   });
 }
 
+Deno.test("a container that restarts during a listing is listed with its new run", async () => {
+  const fake = new FakeEngine();
+  const id = fake.add({ name: "worker" });
+  fake.exit(id, 0);
+  fake.before = (_, what) => {
+    if (what === "inspect worker" && fake.named("worker")?.phase === "exited") fake.restart(id, 1, 0);
+  };
+  const folder = await Deno.makeTempDir();
+  try {
+    await using _server = serveEngine(fake, `${folder}/podman.sock`);
+    const [found] = await new PodmanEngine(`${folder}/podman.sock`).list({});
+    assertEquals([found?.phase, found?.restarts, found?.previousExitCode], ["running", 1, 0]);
+  } finally {
+    await Deno.remove(folder, { recursive: true });
+  }
+});
+
 Deno.test("an error of the fake engine names its operation once, also at a socket", async () => {
   const world = await socketWorld();
   try {

@@ -22,6 +22,8 @@ interface Runs {
   readonly restarts: number;
   readonly previousExitCode?: number | undefined;
   readonly outOfMemory: EngineContainer["outOfMemory"];
+  /** Set if the container was listed as down, but runs by now. */
+  readonly hasStartedSince?: true;
 }
 
 /** Facts about how a container exited that Podman's current exit code does not reveal. */
@@ -74,6 +76,7 @@ export class PastRuns {
     const outOfMemory = hasFailed ? memoryVerdict(memoryFactsOf(found, inspected), exitCode) : known?.runs.outOfMemory;
     const previousExitCode = restarts > 0 && phase === "running" ? exitCode : undefined;
     const runs = { restarts, previousExitCode, outOfMemory };
+    if (found.State !== "running" && inspected?.State.Status === "running") return { ...runs, hasStartedSince: true };
     this.#known.set(id, { state, runs });
     return runs;
   }

@@ -278,11 +278,28 @@ export class PodmanEngine implements ContainerEngine {
     const listAll = () => this.#reach(() => this.#listContainers({ label }, signal));
     for (const found of await this.#dead.listAndRecordExits(listAll, signal)) {
       const asListed = found.death ? asKilled(containerOf(found), found.death) : containerOf(found);
-      const one = { ...asListed, health: await this.#health.readHealth(asListed, signal) };
-      const { restarts, ...lastExit } = await this.#pastRuns.readRuns(one, found, signal);
-      containers.push({ ...one, ...restarts > 0 && { restarts }, ...defined(lastExit) });
+      const { container, hasStartedSince } = await this.#complete(asListed, found, signal);
+      containers.push(hasStartedSince ? await this.#listAgain(container, signal) : container);
     }
     return containers;
+  }
+
+  /** Adds to a listed container what only an inspection tells. */
+  async #complete(asListed: EngineContainer, found: Decoded<typeof listed>, signal?: AbortSignal) {
+    const one = { ...asListed, health: await this.#health.readHealth(asListed, signal) };
+    const { hasStartedSince, restarts, ...lastExit } = await this.#pastRuns.readRuns(one, found, signal);
+    const container: EngineContainer = { ...one, ...restarts > 0 && { restarts }, ...defined(lastExit) };
+    return { container, hasStartedSince };
+  }
+
+  /**
+   * Lists a container again that Podman was restarting during the first listing. That listing can combine the old run
+   * with the new restart count and no exit code, which would look like two crashes.
+   */
+  async #listAgain(outdated: EngineContainer, signal?: AbortSignal): Promise<EngineContainer> {
+    const [found] = await this.#listContainers({ id: [outdated.id] }, signal);
+    if (found === undefined) return outdated;
+    return (await this.#complete(containerOf(found), found, signal)).container;
   }
 
   #listContainers(filters: Readonly<Record<string, readonly string[]>>, signal?: AbortSignal) {

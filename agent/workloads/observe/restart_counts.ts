@@ -343,7 +343,12 @@ export class RestartCounts {
 
   /** Whether the container has just had an exit that was no crash, so that its deployment should stay `ready`. */
   isExpectedBack(slot: SlotPlan): boolean {
-    return this.#watchedOf(slot)?.observation.isRoutine === true || this.isRecovering(slot);
+    const seen = this.#watchedOf(slot)?.observation;
+    if (seen === undefined) return false;
+    // If Podman restarts a container during a listing, it can show the old run with the new run's health. The next
+    // listing judges that exit.
+    const isHealthAhead = seen.hasPassedCheck && seen.container.health === "starting";
+    return seen.isRoutine || isHealthAhead || this.isRecovering(slot);
   }
 
   /** When this process last saw an excused exit in a deployment, or the start that followed one. */

@@ -81,6 +81,18 @@ workerTest("an exit is routine too if the agent sees it before Podman's restart"
   assertEquals(view(world)?.containers[0]?.restarts, 5);
 });
 
+workerTest(
+  "a worker stays ready if a listing shows its old run with the new run's health",
+  CHECKED,
+  async (world, id) => {
+    world.engine.alter(id, { health: "starting" });
+    await pass(world, 6);
+    world.engine.restart(id, 1, 0);
+    await pass(world, 10);
+    assertEquals(world.life.shown, ["web-1 ready"]);
+  },
+);
+
 workerTest("exits with an unknown code are crashes, and roll the change back", worker(), async (world, id) => {
   world.engine.hasEvents = false;
   for (let exits = 0; exits < 3; exits++) {
