@@ -23,6 +23,7 @@ const USAGE = `usage: ./dev bench [NAME...] [OPTIONS]
        ./dev bench delta              delta downloads, next to zsync and casync if they are installed
        ./dev bench image-deltas [SAMPLE...]
                                       image deltas, next to rdiff and xdelta3 if they are installed
+       ./dev bench disk-writes        what whole idle devices write, next to plain Podman; see disk-writes --help
        ./dev bench forward            a download through fleetctl port-forward, next to plain TCP
        ./dev bench pull               an image pull over a link that keeps breaking
        ./dev bench rest [--seconds N] [--baseline COMMIT]

@@ -21,6 +21,7 @@ import { FROM_COMPOSE } from "./from_compose.ts";
 import { FULL_DISKS } from "./full_disks.ts";
 import { FULL_VOLUMES } from "./full_volumes.ts";
 import { GRANTS } from "./grants.ts";
+import { HEALTH_CHECKS } from "./health_checks.ts";
 import { IMAGE_DELTAS } from "./image_deltas.ts";
 import { INSTALLATION } from "./installation.ts";
 import { INTERRUPTIONS } from "./interruptions.ts";
@@ -82,6 +83,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...WORKLOADS,
   ...WORKLOAD_CHANGES,
   ...WORKLOAD_STORAGE,
+  ...HEALTH_CHECKS,
   RESUMED_PULLS,
   IMAGE_DELTAS,
   DISK_USE,
