@@ -1,5 +1,5 @@
 #!/bin/sh
-# Gives the agent's Podman two settings, without which it fails at things that work under Docker. Podman would replace
+# Gives the agent's Podman the settings without which it fails at things that work under Docker. Podman would replace
 # the device's own settings with ours instead of merging them, so this script checks those before each start of Podman.
 # It runs as the agent's user, and writes to the disk only if something has changed.
 #
@@ -49,14 +49,14 @@ network_options() {
   esac
 }
 
-configure_network() {
+write_drop_in() {
   options=$(network_options)
-  if [ -z "$options" ]; then
-    rm -f "$DROP_IN"
-    return
-  fi
+  # The agent reads exit codes from Podman's events, but its user cannot read the journal. Whichever Podman process first
+  # notices an exit records it, so a flag for the service would not do. The file of events is in memory.
   text="# Written by Harmony Fleet before Podman starts. Put your own settings into another file.
 [engine]
+events_logger = \"file\""
+  [ -z "$options" ] || text="$text
 network_cmd_options = $options"
   [ "$text" != "$(cat "$DROP_IN" 2>/dev/null)" ] || return 0
   # Podman does not start with half a file, as a full disk or a power cut would leave it.
@@ -67,4 +67,4 @@ network_cmd_options = $options"
 }
 
 [ $# = 0 ] || storage_environment >"$1"
-configure_network
+write_drop_in

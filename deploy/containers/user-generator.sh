@@ -42,8 +42,8 @@ cat >"$units/podman.service.d/harmony-fleet-podman.conf" <<'END'
 Wants=fleet-log-level.service
 
 [Service]
-# The agent reads exit codes from Podman's events. Its user cannot read the journal, and the file of events is in memory.
-Environment="LOGGING=--log-level=warn --events-backend=file"
+# At the usual level, Podman logs each start and each request.
+Environment=LOGGING=--log-level=warn
 # systemd warns at each start that Podman's network helpers are still in the unit. This level hides that warning, and
 # also the one about a failure, which the last line replaces.
 LogLevelMax=err

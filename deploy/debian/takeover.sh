@@ -114,7 +114,7 @@ choose() {
 # A hard link takes no space, and outlives the package: dpkg replaces files by renaming.
 stage_program() { ln "$1" "$(staged "$2")" 2>/dev/null || cp "$1" "$(staged "$2")"; }
 
-# The files that try_podman tests.
+# The files that try_podman puts on trial.
 stage_podman_files() {
   cp "$PACKAGE/podman-service.conf" "$(staged "$PODMAN_DROP_IN")"
   cp "$PACKAGE/health-check.sh" "$(staged "$LIBRARY/health-check.sh")"
@@ -179,14 +179,13 @@ as_agent() {
   bounded setpriv --reuid "$ACCOUNT" --regid "$ACCOUNT" --init-groups --reset-env env XDG_RUNTIME_DIR="$(user_folder)" "$@"
 }
 
-# Whether the agent's user has Podman's socket. This waits for that user's service manager, which starts at boot too.
-has_podman() {
-  [ -e "/var/lib/systemd/linger/$ACCOUNT" ] && bounded systemctl start "user@$(id -u "$ACCOUNT").service" &&
-    as_agent systemctl --user is-enabled --quiet podman.socket
-}
+# Whether install.sh has enabled Podman's socket for the agent's user, and Podman is still installed.
+has_podman() { [ -e /var/lib/harmony-fleet/home/.config/systemd/user/sockets.target.wants/podman.socket ]; }
 
 # Starts Podman's service anew from the present files, and asks it for its version. Containers keep running.
 restart_podman() {
+  # The user's service manager may still be starting.
+  bounded systemctl start "user@$(id -u "$ACCOUNT").service" || return
   # This unit can restore the log level only while the generator's files are loaded.
   as_agent systemctl --user stop fleet-log-level.service 2>/dev/null || :
   as_agent systemctl --user daemon-reload || return
@@ -211,6 +210,7 @@ END
   if restart_podman; then return 0; fi
   rm -f "$TRIAL_GENERATOR" "$PODMAN_SETTINGS"
   if restart_podman; then exit 1; fi
+  [ "$tries" -ge "$TRIES_MAX" ] || fail 'Podman does not answer, not even with the earlier files'
   # A device that runs no containers may have a broken Podman for years, and must still get new updaters.
   echo 'keeping the earlier files for Podman, which does not answer with those either'
   unstage_podman_files
@@ -331,6 +331,8 @@ try() {
     skip 'a packaged updater takes over only at boot'
   fi
   flock --nonblock 9 || skip 'install.sh is running'
+  # A power cut has ended a trial, which may have left settings with which Podman cannot start.
+  if [ -e "$(staged "$GENERATOR")" ] && [ ! -e "$STATE/passed" ]; then rm -f "$PODMAN_SETTINGS"; fi
   settle
   choose
   stage

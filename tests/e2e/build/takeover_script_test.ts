@@ -7,10 +7,10 @@ import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 const ignore = !existsSync("/usr/bin/dpkg");
 const skipped = ignore ? " (skipped: needs dpkg)" : "";
 
-const BOOT = `
+const SETUP = `
 program() { printf '#!/bin/sh\\n%s\\n' "$2" >"$1"; chmod +x "$1"; }
 package=usr/lib/harmony-fleet-updater
-mkdir -p bin $package/script usr/lib/harmony-fleet usr/local/sbin etc/systemd/system run/fleet-updater-takeover
+mkdir -p bin $package/script usr/share usr/lib/harmony-fleet usr/local/sbin etc/systemd/system run/fleet-updater-takeover
 sed -E "s#([= >\\"])/(usr|etc|run|var)/#\\1$PWD/\\2/#g" "$DEPLOY/debian/takeover.sh" >takeover.sh
 for to in $package etc/systemd/system; do cp "$DEPLOY"/systemd/fleet-agent.service "$DEPLOY"/systemd/fleet-updater.service $to; done
 cp "$DEPLOY"/containers/* $package
@@ -20,7 +20,7 @@ echo '{"updaterVersion":"1.1.0","capabilities":["AptFullUpgradeV1"]}' >state
 program $package/script/fleet-updater 'cat state'
 (cd $package; echo 1.1.0 >VERSION; sha256sum VERSION >SHA256SUMS)
 program bin/sync :
-install -D /dev/null var/lib/systemd/linger/fleet-agent
+install -D /dev/null var/lib/harmony-fleet/home/.config/systemd/user/sockets.target.wants/podman.socket
 program bin/id 'echo 999'
 program bin/setpriv 'while [ "$1" != env ]; do shift; done; exec "$@"'
 program bin/podman 'systemctl ask-podman'
@@ -31,18 +31,25 @@ program bin/systemctl 'case $* in '"$FAULT"'
   *Job*) [ -e ready ] || echo 1 ;;
   "--user daemon-reload") ls run/systemd/user-generators/* etc/systemd/user-generators/* >loaded || : ;;
   *NRestarts*) echo 0 ;;
-esac'
+esac'`;
+
+const BOOT = `
+rm -f ready run/fleet-updater-takeover/* run/harmony-fleet/*
 for step in try finish; do PATH=$PWD/bin:$PATH SOAK_SECONDS=0 sh takeover.sh $step >>log 2>&1 || :; done
 readlink usr/local/sbin/fleet-updater | sed 's/.*-v//'
 cat run/harmony-fleet/package-problem 2>/dev/null || :
 find etc run usr/lib/harmony-fleet usr/share -type f | grep -E 'containers|generators|health|hosts|configure|[.]conf$' | sort`;
 
-/** Returns the selected version, any problem, and the files in service that start and stop containers. `fault` is a `case` branch over the arguments of systemctl. `afterwards` is a command whose output comes last. */
-function boot(fault = "", afterwards = ""): string {
+/**
+ * Returns the selected version, any problem, and the files in service for containers. `fault` is a `case` branch over the
+ * arguments of systemctl. `afterwards` is a command whose output comes last, and `before` one that precedes the boot.
+ */
+function boot(fault = "", afterwards = "", before = ""): string {
   const cwd = Deno.makeTempDirSync();
   try {
     const env = { PATH: "/usr/bin:/bin", DEPLOY: `${REPOSITORY_ROOT}/deploy`, FAULT: fault };
-    return execFileSync("sh", ["-euc", `${BOOT}\n${afterwards}`], { cwd, env, encoding: "utf8" }).trim();
+    return execFileSync("sh", ["-euc", `${SETUP}\n${before}\n${BOOT}\n${afterwards}`], { cwd, env, encoding: "utf8" })
+      .trim();
   } finally {
     Deno.removeSync(cwd, { recursive: true });
   }
@@ -91,12 +98,25 @@ Deno.test(`settings that Podman refuses are removed with the package that wrote 
   assertMatch(boot(fault, `test ! -e ${settings}`), /^1\.0\.0\n.*Podman does not answer/);
 });
 
-Deno.test(`a Podman that was broken before keeps its files, and the updater takes over${skipped}`, { ignore }, () => {
-  assertMatch(boot("ask-podman) exit 125 ;;"), /^1\.1\.0\n(?!.*(?:generators|health|podman\.service))/s);
+Deno.test(`a Podman that stays broken keeps its files, and the updater takes over at the last try${skipped}`, {
+  ignore,
+}, () => {
+  for (const request of ["ask-podman", "start?user@*"]) {
+    assertMatch(boot(`${request}) exit 1 ;;`), /^1\.0\.0\n.*not even with the earlier files$/);
+  }
+  const twoBoots = `(${BOOT}${BOOT}) >/dev/null`;
+  assertMatch(boot("ask-podman) exit 125 ;;", "", twoBoots), /^1\.1\.0\n(?!.*(?:generators|health|podman\.service))/s);
 });
 
 Deno.test(`a device without Podman gets all files untested${skipped}`, { ignore }, () => {
-  assertEquals(boot("*podman*) exit 1 ;;"), boot());
+  assertEquals(boot("*podman*) exit 1 ;;", "", "rm -r var/lib/harmony-fleet/home"), boot());
+});
+
+Deno.test(`the boot after a power cut removes the settings that the trial gave Podman${skipped}`, { ignore }, () => {
+  const leftovers = `install -D /dev/null etc/systemd/user-generators/.harmony-next/harmony-fleet
+    install -D /dev/null var/lib/harmony-fleet/home/.config/containers/containers.conf.d/00-harmony-fleet.conf
+    echo 0.9.0 >$package/VERSION`;
+  assertEquals(boot("", "find var -name '*.conf'", leftovers), "1.0.0");
 });
 
 Deno.test(`only root can open the takeover's lock, while its other files stay readable${skipped}`, { ignore }, () => {

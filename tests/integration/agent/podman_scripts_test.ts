@@ -59,6 +59,10 @@ Deno.test("configure-podman.sh keeps the network options that a device gets late
   for (const [own, expected] of Object.entries(expectations)) {
     const files = { "/etc/containers/containers.conf.d/site.conf": `[engine]\nnetwork_cmd_options = ${own}\n` };
     assertEquals((await configure(folder.dir, files)).network, expected, own);
+    assertEquals((await Deno.readTextFile(folder.dir + DROP_IN)).split("\n").slice(1, 3), [
+      "[engine]",
+      'events_logger = "file"',
+    ]);
   }
 });
 
