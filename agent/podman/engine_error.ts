@@ -110,10 +110,10 @@ export function pullFailure(image: string, text: string, wasDownloading = false)
   if (full !== undefined) return new DiskFullError(`Cannot pull ${image}: ${full}`);
   const [, owner, path] = UNMAPPED_OWNER.exec(text) ?? [];
   if (path !== undefined) {
-    const problem = `${
-      bounded(path, QUOTED_PATH_MAX_CHARS)
-    } has the owner ${owner}, which is outside Podman's user IDs`;
-    const cure = "chown the file to 65535 or less in the build step that adds it";
+    const file = bounded(path, QUOTED_PATH_MAX_CHARS);
+    const problem = `${file} has the owner ${owner}, which is outside Podman's user IDs`;
+    const cure = "chown the file to 65535 or less in the build step that adds it, or give Podman " +
+      "ignore_chown_errors, as the current updater's package does; then retry the deployment";
     return new UnmappedOwnerError(`Cannot pull ${image}: ${problem}; waiting does not help, so ${cure}`);
   }
   const message = `Cannot pull ${image}: ${text}`;

@@ -38,6 +38,6 @@ Deno.test("pullFailure() names the file with a high owner and the cure, however 
       `(requested 70000:20 for ${path}): Check /etc/subuid and /etc/subgid): exit status 1`;
     const error = pullFailure("r.example/app:1", text, true);
     assertInstanceOf(error, UnmappedOwnerError);
-    assertMatch(error.message, /: \/app\/\(shop\)\/a.* has the owner 70000:20, .* chown .* that adds it$/);
+    assertMatch(error.message, /: \/app\/\(shop\)\/a.* has the owner 70000:20, .* chown .* retry the deployment$/);
   }
 });

@@ -133,7 +133,7 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
     crashLoops: new CrashLoops({ ...options, identities }, restarts),
     lateDns: new LateDns({ ...options, announceStop, changes, identities }),
     misplaced: new MisplacedContainers({ ...options, announceStop, identities }),
-    outdated: new OutdatedContainers(clock, upkeepAttempts, requestedRestarts),
+    outdated: new OutdatedContainers(clock, upkeepAttempts, requestedRestarts, options.log),
   };
 
   return { ...options, lookAgainIn, save, ...observing, ...fetching, ...acting, ...remedies, comebacks };

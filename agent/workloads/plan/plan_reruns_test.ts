@@ -106,6 +106,25 @@ test("an undo of a failed job is ready only once the old job has run, and its de
   await until(world, "ready");
 });
 
+const WEB_ON_DISK = app("web", "1", 80, {
+  sharedNetwork: true,
+  volumes: [...volume(true).volumes ?? [], { type: "bind", source: "/mnt/media", target: "/media" }],
+  ...completed("build"),
+});
+
+test("a disk that is mounted during a rerun restarts its server only afterwards", async (world) => {
+  const wasStopped = () => world.changes().includes("stop web-1.web");
+  desire(world, [job("build", "2"), WEB_ON_DISK]);
+  await assertRuns(world, ["build 2", "web 1"], 2_000);
+  world.engine.exit(idOf(world, "build_next"), 1);
+  await assertRuns(world, ["build 1", "web 1"]);
+  world.engine.mountDisk("/mnt/media");
+  await assertRuns(world, ["build 1", "web 1"], 90_000);
+  assertEquals(wasStopped(), false);
+  world.engine.exit(idOf(world, "build_next"), 0);
+  await world.until("the restart", wasStopped, 90_000);
+}, [job("build", "1"), WEB_ON_DISK]);
+
 test("a rerun that fails is a note, which blocks neither the dependant nor an undo", async (world) => {
   await failRelease(world);
   await finish(world, "build 1", 3);

@@ -11,8 +11,9 @@
  * @module
  */
 import { HOST_GATEWAY } from "../../../contracts/containers/container_settings.ts";
-import { isFleetError } from "../../../contracts/core/errors.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { type Clock, doubledMs } from "../../../lib/deadline.ts";
+import type { Logger } from "../../../lib/log.ts";
 import { namesTakenPort } from "../../podman/engine_error.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { rehearse } from "../act/apply_change.ts";
@@ -62,14 +63,16 @@ export class OutdatedContainers {
   readonly #clock: Clock;
   readonly #attempts: Attempts;
   readonly #restarter: Restarter;
+  readonly #log: Logger;
   #nextCheckMs = 0;
   /** The containers that have a problem, keyed by container ID. */
   #troubles = new Map<string, Trouble>();
 
-  constructor(clock: Clock, attempts: Attempts, restarter: Restarter) {
+  constructor(clock: Clock, attempts: Attempts, restarter: Restarter, log: Logger) {
     this.#clock = clock;
     this.#attempts = attempts;
     this.#restarter = restarter;
+    this.#log = log;
   }
 
   /**
@@ -77,10 +80,11 @@ export class OutdatedContainers {
    *
    * @returns true if it tried to change any container, so that the caller's list of containers is out of date
    */
-  async tend({ trials, upkeep }: PassPlan, options: ApplyOptions): Promise<boolean> {
+  async tend(plan: PassPlan, options: ApplyOptions): Promise<boolean> {
+    const { trials, upkeep } = plan;
     // Deployments on trial are skipped, because restarting any of their containers could fail the trial.
     const slots = upkeep.filter(({ owner }) => !trials.has(owner.deploymentId));
-    const outdated = await this.#find(slots, options);
+    const outdated = await this.#find(slots, plan, options);
     for (const [slot, remedy] of outdated) await this.#restarter.restartSlot(slot, remedy, slots, options);
     return outdated.size > 0;
   }
@@ -88,7 +92,7 @@ export class OutdatedContainers {
   /**
    * Finds the containers to restart or recreate now. One that Podman fails to inspect is skipped until a later call.
    */
-  async #find(slots: readonly SlotPlan[], options: ApplyOptions): Promise<Map<SlotPlan, Remedy>> {
+  async #find(slots: readonly SlotPlan[], plan: PassPlan, options: ApplyOptions): Promise<Map<SlotPlan, Remedy>> {
     const found = new Map<SlotPlan, Remedy>();
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#nextCheckMs) return found;
@@ -104,6 +108,8 @@ export class OutdatedContainers {
           ? await remedyWhileRunning(container, slot, slots, options)
           : await this.#remedyWhileDown(container, slot, options);
         if (remedy === undefined) continue;
+        // The restart of a server would break a job that uses it.
+        if (remedy === MOUNTED_LATE && deploymentsWithJobs(plan).has(slot.owner.deploymentId)) continue;
         const trouble = earlier.get(container.id) ?? { sinceMs: nowMs, remedies: 0, notBeforeMs: 0 };
         this.#troubles.set(container.id, trouble);
         if (!this.#isDue(remedy, trouble, slot) || !await hasAllItNeeds(container, slot, options)) continue;
@@ -112,6 +118,10 @@ export class OutdatedContainers {
         found.set(slot, remedy);
       } catch (error) {
         if (!isFleetError(error) && !(error instanceof StepFailure)) throw error;
+        const fields = { container: container.name, error: errorText(error) };
+        if (isFleetError(error, "E_ENGINE_TIMEOUT")) {
+          this.#log.state(`outdated ${slot.key}`, "cannot check a container", fields, "warn");
+        }
       }
     }
     return found;
@@ -160,14 +170,15 @@ async function remedyWhileRunning(
   const paths = devices.map(({ source, target = source }) => target);
   if (paths.length > 0 && await engine.hasLostHardware(container, paths)) return REPLUGGED;
   const binds = volumes.filter(({ type }) => type === "bind");
-  if (binds.length === 0 || hasRunningJob(slot.owner.deploymentId, slots)) return undefined;
-  return await engine.hasMissedMount(container.id, binds) ? MOUNTED_LATE : undefined;
+  return binds.length > 0 && await engine.hasMissedMount(container.id, binds) ? MOUNTED_LATE : undefined;
 }
 
-/** Whether a deployment is running a job, such as a migration, which the restart of its server would break. */
-function hasRunningJob(deploymentId: string, slots: readonly SlotPlan[]): boolean {
-  const isRunning = ({ state }: SlotPlan) => state.kind === "present" && state.container.phase === "running";
-  return slots.some((slot) => slot.owner.deploymentId === deploymentId && isRunning(slot) && isJob(slot, slots));
+/** The IDs of the deployments that run a job, such as a migration, or have to run one again after a rollback. */
+function deploymentsWithJobs({ deployments, upkeep }: PassPlan): Set<string> {
+  const running = upkeep.filter(({ state }) => state.kind === "present" && state.container.phase === "running");
+  const jobs = running.filter((slot) => isJob(slot, upkeep));
+  const reruns = [...deployments.values()].flatMap(({ reruns }) => reruns.map(({ slot }) => slot));
+  return new Set([...jobs, ...reruns].map(({ owner }) => owner.deploymentId));
 }
 
 function isJob({ owner, wanted }: SlotPlan, slots: readonly SlotPlan[]): boolean {
