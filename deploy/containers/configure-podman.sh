@@ -22,7 +22,9 @@ SUBNET=10.87.255.0/24
 # Whether the variable STORAGE_OPTS would override a choice of the device, or reach a driver that refuses our option.
 has_own_storage_options() {
   [ -n "${STORAGE_OPTS+set}${STORAGE_DRIVER:-}${CONTAINERS_STORAGE_CONF:-}" ] && return
-  for path in "$OWN"/storage.conf "$OWN"/storage*.conf.d/*.conf "$SYSTEM"/storage*.conf.d/*.conf; do
+  # A pattern for the user's two folders would list their parent, and so write its access time to the disk.
+  for path in "$OWN"/storage.conf "$OWN"/storage.conf.d/*.conf "$OWN"/storage.rootless.conf.d/*.conf \
+    "$SYSTEM"/storage*.conf.d/*.conf; do
     [ -e "$path" ] && return
   done
   grep -qsE '^[^#]*(driver.*(btrfs|zfs)|ignore_chown_errors|mount_program)' "$SYSTEM/storage.conf" "$VENDOR/storage.conf"
