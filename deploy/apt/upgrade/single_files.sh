@@ -5,6 +5,7 @@
 #   before    the listing of the kept system, whose copies are in "files"
 #   seen      the listing from which the next changes count, and in "checksum" the state of dpkg's database at that time
 #   changed   the paths that dpkg and its scripts have changed until then
+#   links     the links in /opt that no package owns, but that lead to a package's files in the kept system
 
 BOOT_PATHS='/boot /vmlinuz /vmlinuz.old /initrd.img /initrd.img.old'
 BOOT_PATTERN='/(boot/.*|vmlinuz.*|initrd\.img.*)'
@@ -23,6 +24,29 @@ LINKED_PATTERN='/boot/(vmlinu|initrd|System\.map).*|/opt/.*'
 matching() { grep -Eax -e "$1" || [ $? = 1 ]; }
 not_matching() { grep -Eavx -e "$1" || [ $? = 1 ]; }
 
+package_paths_in_opt() {
+  [ -d "$DPKG_DATABASE/info" ] || return 0
+  find "$DPKG_DATABASE/info" -name '*.list' ! -name "$NAME.list" -exec sed -n '\,^/opt/,p' {} +
+}
+
+# Reads packages' paths, and prints the other links in their folders that lead to one of them. A vendor's postinst points
+# such a link, like /opt/app/current, at each new version, so it would dangle after a rollback.
+links_to_packages() {
+  # shellcheck disable=SC2016 # Perl's variables
+  perl -le 'chomp(my @paths = <STDIN>);
+    sub file_id { join(":", (stat "$ARGV[0]$_[0]")[0, 1]) }
+    my %id_of = map { ($_, file_id($_)) } grep { -e "$ARGV[0]$_" } @paths;
+    my %path_of = reverse %id_of;
+    for my $folder ("/opt", keys %id_of) {
+      opendir(my $entries, "$ARGV[0]$folder") or next;
+      while (my $name = readdir $entries) {
+        my $path = "$folder/$name";
+        next if $id_of{$path} || $name =~ /[[:cntrl:]]/;
+        print $path if -l "$ARGV[0]$path" && $path_of{file_id($path)};
+      }
+    }' "$root"
+}
+
 # Prints the present listing. Each step must fail visibly, because a rollback deletes what the first listing lacks.
 list_single_files() {
   : >"$work/found"
@@ -30,8 +54,8 @@ list_single_files() {
     [ -e "$root$top" ] || [ -L "$root$top" ] || continue
     find "$root$top" -xdev -ignore_readdir_race -name '*[[:cntrl:]]*' -prune -o -printf "$top/%P\n" >>"$work/found"
   done
-  [ ! -d "$DPKG_DATABASE/info" ] ||
-    find "$DPKG_DATABASE/info" -name '*.list' ! -name "$NAME.list" -exec sed -n '\,^/opt/,p' {} + >>"$work/found"
+  package_paths_in_opt >>"$work/found"
+  lines_in "$root$KEPT/links" >>"$work/found"
   sed -Ei "s,/\$,,; \\,^($STAYING)(/|\$),d" "$work/found"
   sort -u -o "$work/found" "$work/found"
   # dpkg follows a link that root has put in place of a package's folder. Such a link is not the package's.
@@ -69,6 +93,7 @@ plan_single_files() {
 }
 
 keep_single_files() {
+  package_paths_in_opt | links_to_packages >"$root$KEPT/links"
   plan_single_files
   mkdir -- "$root$KEPT/files"
   copy_paths --link <"$work/linked"

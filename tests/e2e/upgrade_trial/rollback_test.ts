@@ -27,6 +27,22 @@ test("a rollback leaves alone what others edit before and after dpkg", async (de
   assertEquals([device.layers, space.read("device/etc/during-download")], ["old/edited", "kept"]);
 });
 
+test("links to a package's files in /opt go back with it, but links to data do not", async (device, space) => {
+  const link = (age: string) =>
+    device.sh(`cd device/opt; ln -sfn vendor/${age} app; cd vendor; ln -sfn ${age}/program run
+      touch ${age}.log; ln -sfn ${age}.log log`);
+  await link("old");
+  await device.keep();
+  await space.dpkg("--install", "new.deb");
+  await link("new");
+  await device.guard("finish");
+  await device.settle(badPackages);
+  const targets = ["app", "vendor/run", "vendor/log"].map((path) =>
+    Deno.readLinkSync(`${space.folder}/device/opt/${path}`)
+  );
+  assertEquals(targets, ["vendor/old", "old/program", "new.log"]);
+});
+
 test("a rollback of both layers gives no withdrawn access back, and nor does a later try", async (device, space) => {
   const keys = "etc/ssh/authorized_keys/root";
   const support = `${CONFIG}/support.json`;
@@ -40,7 +56,7 @@ test("a rollback of both layers gives no withdrawn access back, and nor does a l
   assertEquals([device.layers, JSON.parse(space.read(support)).exec ?? false], ["old/new", false]);
 });
 
-test("a rollback needs no space, not even for its record", async (device, space) => {
+test("a rollback needs no space, not even for its record", async (device) => {
   const before = await device.fingerprint();
   await device.upgrade();
   await device.sh("ln -s /bin/false bin/cp");
