@@ -145,7 +145,8 @@ await_idle() {
 }
 
 # Until the agent is ready, its status begins with its step in brackets; see contracts/devices/readiness.ts.
-agent_status() { property "$AGENT" StatusText | first_line; }
+# Its countdown is left out, because people read the status much later, as the cause of a rollback.
+agent_status() { property "$AGENT" StatusText | sed 's/, trying for [0-9]* s more$//' | first_line; }
 
 # An agent that waits to join the fleet is active, but not ready.
 is_agent_ready() {

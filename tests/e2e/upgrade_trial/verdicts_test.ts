@@ -42,6 +42,12 @@ test("a trial of packages leaves an earlier verdict on the settings as it is", a
   assertEquals([await device.settle(badPackages), verdicts(device)], [["new/own", "old/own"], "suspect/rejected"]);
 });
 
+test("the cause quotes the agent's error without its countdown", async (device) => {
+  await device.upgrade();
+  await device.boot({ ...OFFLINE, agentStatus: "[network] no route to host, trying for 170 s more" });
+  assertEquals(device.record.cause, "the agent did not become ready: [network] no route to host");
+});
+
 test("packages that block only apt are undone, with the cause", async (device) => {
   await device.upgrade();
   await device.settle((layers) => layers === "new/own" ? { repositoryS: NEVER } : {});
