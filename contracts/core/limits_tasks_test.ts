@@ -107,6 +107,7 @@ function largestStatus() {
       bootFallback: true,
       bootRisk: dense(DETAIL_MAX_CHARS),
       heldSettings: { version: short, offered: false },
+      undone: false,
     },
     failedCommand: largestReport(),
     journalUnit: short,

@@ -234,6 +234,7 @@ export const systemUpgradeSummary: Decoder<SystemUpgradeSummary> = object({
   bootFallback: optional(flag),
   bootRisk: optional(detail),
   heldSettings: optional(object({ version: shortText, offered: flag })),
+  undone: optional(flag),
 });
 /** What an upgrade changed. */
 export type SystemUpgradeSummary = {
@@ -261,6 +262,8 @@ export type SystemUpgradeSummary = {
   readonly bootFallback?: boolean;
   /** Why a power cut during this upgrade could leave the device unable to boot. */
   readonly bootRisk?: string;
+  /** True if the upgrade trial has undone these changes, so the device has its earlier packages again. */
+  readonly undone?: boolean;
   /** Settings that the device has undone, and that fail no upgrade because `apt-mark` holds the package. */
   readonly heldSettings?: {
     /** The version that was undone. */

@@ -168,8 +168,8 @@ function systemUpgradeFields(
     ["Started", instantWithAge(startedAt, nowMs)],
     ["Ended", completedAt && `${instantWithAge(completedAt, nowMs)}, after ${elapsed}`],
     ["Packages", packagesText(summary)],
-    ["Installed", namesText(summary.installed)],
-    ["Removed", namesText(summary.removed)],
+    ["Installed", summary.undone ? undefined : namesText(summary.installed)],
+    ["Removed", summary.undone ? undefined : namesText(summary.removed)],
     ["Kept back", namesText(summary.kept)],
     ["Settings", summary.heldSettings && `${summary.heldSettings.version} is undone, and held by apt-mark`],
     ["Downloaded", summary.downloadedBytes === undefined ? undefined : byteSize(summary.downloadedBytes)],
@@ -191,21 +191,23 @@ function systemPhaseCell({ intent, status }: SystemUpgradeOnDevice, nowMs: numbe
   return toned(`unanswered${sent}`, "busy");
 }
 
-function packagesText({ installed, kept, removed, upgraded }: SystemUpgradeSummary = {}): string | undefined {
+function packagesText({ installed, kept, removed, undone, upgraded }: SystemUpgradeSummary = {}): string | undefined {
   if (upgraded === undefined) return undefined;
   const countText = (group: PackageGroup | undefined, what: string) =>
     group?.count ? `${group.count} ${what}` : undefined;
-  return joined([
+  const counts = joined([
     `${upgraded.count} upgraded`,
     countText(installed, "new"),
     countText(removed, "removed"),
     countText(kept, "kept back"),
   ]);
+  return undone ? `undone (${counts})` : counts;
 }
 
-function kernelText({ kernelAfter, kernelBefore }: SystemUpgradeSummary = {}): string | undefined {
+function kernelText({ kernelAfter, kernelBefore, undone }: SystemUpgradeSummary = {}): string | undefined {
   if (kernelBefore === undefined || kernelAfter === undefined) return kernelAfter ?? kernelBefore;
-  return kernelBefore === kernelAfter ? `${kernelAfter} (unchanged)` : `${kernelBefore} -> ${kernelAfter}`;
+  if (kernelBefore === kernelAfter) return `${kernelAfter} (unchanged)`;
+  return undone ? `undone (${kernelBefore} -> ${kernelAfter})` : `${kernelBefore} -> ${kernelAfter}`;
 }
 
 function savedEditsOf({ deployments, device, nowMs, placed }: DeviceDetails): Block[] {

@@ -116,7 +116,8 @@ function errorOrRisk({ error, completedAt, summary }: Partial<SystemUpgradeStatu
 }
 
 /** Counts the packages that were upgraded, removed and kept back, such as `41, -1, 2 kept`. */
-function packageCounts({ upgraded, removed, kept }: SystemUpgradeSummary = {}): string | undefined {
+function packageCounts({ upgraded, removed, kept, undone }: SystemUpgradeSummary = {}): string | undefined {
+  if (undone) return "undone";
   if (upgraded === undefined) return undefined;
   return `${upgraded.count}${removed?.count ? `, -${removed.count}` : ""}${kept?.count ? `, ${kept.count} kept` : ""}`;
 }

@@ -191,4 +191,5 @@ export const FULL_SUMMARY = {
   bootFallback: true,
   bootRisk: "firmware",
   heldSettings: { version: "7", offered: true },
+  undone: true,
 };

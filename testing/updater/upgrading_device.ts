@@ -7,7 +7,7 @@ import { assert } from "@std/assert";
 import { SETTINGS_PACKAGE } from "../../contracts/devices/settings.ts";
 import { type UpgradeTrial, upgradeTrial } from "../../contracts/devices/upgrade_trial.ts";
 import { upgradeFailure } from "../../contracts/updater/ledger.ts";
-import { systemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
+import { systemUpgradeStatus, type SystemUpgradeSummary } from "../../contracts/updater/system_upgrade.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { Mutex } from "../../lib/mutex.ts";
 import type { GuardRecord } from "../../updater/system_upgrade/guard_record.ts";
@@ -102,11 +102,20 @@ export class UpgradingDevice {
 
   /** Asks for a task, by default the latest. Returns the refusal's code, or else the task's reason or phase. */
   async ask(task = this.#tasks): Promise<string> {
-    const attempt = sampleSystemAttempt({ attemptId: runUid(task), runId: runUid(task) });
-    const answer = await this.updater.request(attempt, attempt);
+    const answer = await this.#request(task);
     if (!answer.ok) return answer.refusal.code;
     const { phase, reason } = systemUpgradeStatus(answer.status, "");
     return reason ?? phase;
+  }
+
+  async summaryOf(task: number): Promise<SystemUpgradeSummary | undefined> {
+    const answer = await this.#request(task);
+    return answer.ok ? systemUpgradeStatus(answer.status, "").summary : undefined;
+  }
+
+  #request(task: number) {
+    const attempt = sampleSystemAttempt({ attemptId: runUid(task), runId: runUid(task) });
+    return this.updater.request(attempt, attempt);
   }
 
   /** Runs a task, by default a new one, until it has ended or its trial has begun. */

@@ -203,7 +203,8 @@ function packageCounts(summary: SystemUpgradeSummary): string {
   const counts = Object.entries({ upgraded, installed, removed, kept }).flatMap(([what, group]) =>
     group === undefined ? [] : [`${group.count} ${what}`]
   );
-  return counts.length === 0 ? "not checked yet" : counts.join(", ");
+  if (counts.length === 0) return "not checked yet";
+  return summary.undone ? `undone (${counts.join(", ")})` : counts.join(", ");
 }
 
 function failureLines({ reason, failureClass, error, detail }: AgentUpgradeStatus): string[] {

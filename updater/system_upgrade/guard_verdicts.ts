@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { decodeBytes, list, object, oneOfOr } from "../../contracts/core/codec.ts";
+import { decodeBytes, flag, list, object, oneOfOr, optional } from "../../contracts/core/codec.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { detail, uuid } from "../../contracts/core/formats.ts";
@@ -47,6 +47,7 @@ const storedFailures = object({
       attemptId: uuid,
       reason: oneOfOr(Object.keys(TRIAL_FAILURES) as TrialFailure["reason"][], "SettingsUndecided"),
       error: detail,
+      isUndone: optional(flag),
     }),
     LEDGER_ENTRIES_MAX,
   ),
@@ -102,7 +103,7 @@ export class GuardVerdicts {
       if (attemptId === undefined || this.#failures.has(attemptId)) return;
       const result = this.#resultOf(attemptId, ledger);
       if (result.kind !== "failed") return;
-      this.#failures.set(attemptId, { reason: result.reason, error: result.error });
+      this.#failures.set(attemptId, defined({ reason: result.reason, error: result.error, isUndone: result.isUndone }));
       await this.#store(attemptId, ledger).catch((error) => this.#logFailure("verdict on upgrade not stored", error));
     });
   }

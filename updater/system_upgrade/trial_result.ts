@@ -25,6 +25,8 @@ export const TRIAL_FAILURES = {
 export interface TrialFailure {
   readonly reason: keyof typeof TRIAL_FAILURES;
   readonly error: string;
+  /** True if the device has its earlier packages again. The reason does not tell: holding versions back fails too. */
+  readonly isUndone?: boolean;
 }
 
 export type TrialResult =
@@ -32,9 +34,11 @@ export type TrialResult =
   | { readonly kind: "unchanged" }
   /** The upgrade has no result until the guard has a verdict. */
   | { readonly kind: "waiting"; readonly detail: string }
-  | { readonly kind: "failed" } & TrialFailure;
+  | FailedResult;
 
-export function failedResult(reason: TrialFailure["reason"], error: string): TrialResult {
+export type FailedResult = { readonly kind: "failed" } & TrialFailure;
+
+export function failedResult(reason: TrialFailure["reason"], error: string): FailedResult {
   return { kind: "failed", reason, error: bounded(error) };
 }
 
@@ -48,7 +52,7 @@ export function combineResults(settings: TrialResult, packages: TrialResult): Tr
   if (settings.kind === "waiting" || packages.kind === "unchanged") return settings;
   if (packages.kind === "waiting" || settings.kind === "unchanged") return packages;
   const [first, second] = settings.reason === "SettingsRejected" ? [settings, packages] : [packages, settings];
-  return failedResult(first.reason, `${first.error}; ${second.error}`);
+  return { ...packages, ...failedResult(first.reason, `${first.error}; ${second.error}`) };
 }
 
 /** Corrects the status of a system upgrade that the ledger has recorded as ended. */
@@ -72,7 +76,9 @@ export function withTrialResult(status: SystemUpgradeStatus, result: TrialResult
     case "failed": {
       const { error, reason } = result;
       const transitions = [...earlier, { phase: "failed", at: status.updatedAt, code: reason } as const];
-      return { ...status, phase: "failed", reason, failureClass: TRIAL_FAILURES[reason], error, transitions };
+      const summary = result.isUndone ? { ...status.summary, undone: true } : status.summary;
+      const failureClass = TRIAL_FAILURES[reason];
+      return defined({ ...status, phase: "failed", reason, failureClass, error, summary, transitions });
     }
   }
 }

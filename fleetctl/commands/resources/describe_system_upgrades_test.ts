@@ -119,6 +119,16 @@ Deno.test("describe device details the last system upgrade, summarizes others, a
   );
 });
 
+Deno.test("describe device does not show undone packages and kernels as installed", async () => {
+  const fleet = await oneDevice();
+  const summary = { ...JUNE.summary, undone: true };
+  await upgrade(fleet, 1, "upgrade-may", "failed", { ...MAY, reason: "PackagesUndecided", summary });
+  assertEquals<unknown>(section(await describe(fleet)).match(/(?:Packages|Installed|Kernel): .*/g), [
+    "Packages:    undone (2 upgraded, 1 new, 1 kept back)",
+    "Kernel:      undone (6.1.0-28-arm64 -> 6.1.0-30-arm64)",
+  ]);
+});
+
 Deno.test("describe device shows a failed system upgrade's command, last output and advice", async () => {
   const fleet = await oneDevice();
   await upgrade(fleet, 1, "upgrade-may", "failed", {

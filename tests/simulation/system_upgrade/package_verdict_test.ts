@@ -48,6 +48,16 @@ Deno.test("rejected versions fail every task and let other patches in, until a f
   assertEquals([await device.ask(1), await device.ask(3)], ["PackagesUndecided", "PackagesRejected"]);
 });
 
+Deno.test("only a task that was rolled back reports its changes as undone, also after later tasks", async () => {
+  const device = await afterTwoFailures();
+  device.offered["other"] = "2";
+  assertEquals(await device.task(), "PackagesRejected");
+  await device.startUpdater();
+  for (const [task, undone] of [[1, true], [2, true], [3, undefined]] as const) {
+    assertEquals((await device.summaryOf(task))?.undone, undone, `task ${task}`);
+  }
+});
+
 Deno.test("outages reject nothing, and one failure counts once however often the updater restarts", async () => {
   const device = await UpgradingDevice.create({ good: "2" });
   for (const end of ["outage", "outage", "fails", "outage"] as const) {

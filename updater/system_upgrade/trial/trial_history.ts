@@ -10,7 +10,7 @@ import { PACKAGES_NAMED_MAX, SHORT_TEXT_MAX_CHARS } from "../../../contracts/cor
 import type { UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
 import type { LedgerRun } from "../../../contracts/updater/ledger.ts";
 import type { AptChoice, Obstacle, PlanDifference } from "../trial_port.ts";
-import { failedResult, hasDoneAllSteps, type TrialResult } from "../trial_result.ts";
+import { type FailedResult, failedResult, hasDoneAllSteps, type TrialResult } from "../trial_result.ts";
 import { isAmong, type PackageVersion, shortList, versionText, without } from "../upgrade_plan.ts";
 import { afterChoice, afterRollback, isRejected, lackingVersions, type UndoneVersion } from "./undone_versions.ts";
 import { isKept, trialText, type UpgradeRecord } from "./upgrade_guard.ts";
@@ -118,7 +118,7 @@ export function judgePackages(
     const undone = `the upgrade was undone, because ${history.cause ?? UNKNOWN_CAUSE}`;
     const failure = isComplete ? undefined : run.finding;
     const problem = failure ? `after ${failure.reason} (${trialText(failure.error)}), ${undone}` : undone;
-    return judgeRollback(problem, history, record?.brought ?? []);
+    return { ...judgeRollback(problem, history, record?.brought ?? []), isUndone: true };
   }
   if (!isComplete) return { kind: "unchanged" };
   // An obstacle that the task did not meet itself has stopped a rollback.
@@ -153,7 +153,7 @@ function judgeRollback(
   undone: string,
   { task, versions }: TrialHistory,
   brought: readonly PackageVersion[],
-): TrialResult {
+): FailedResult {
   const rejected = versions.filter(isRejected).filter(isAmong([...brought, ...task?.heldBack ?? []]));
   if (rejected.length === 0) return failedResult("PackagesUndecided", naming(undone, brought));
   const error = naming(`${undone}; rejected`, rejected);
