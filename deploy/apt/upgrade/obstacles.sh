@@ -5,7 +5,6 @@ SPARE_KIB=65536
 # The least space that a file or a folder takes, in KiB.
 BLOCK_KIB=4
 BOOT_PACKAGES='linux-image-.*|initramfs-tools.*|dracut.*|grub.*|systemd|udev|libc6'
-REPAIRED_BY_ROOT='packages were changed outside a task after a failed upgrade'
 
 # set_obstacle REASON SENTENCE
 set_obstacle() {
@@ -36,7 +35,7 @@ find_rollback_obstacle() {
   elif [ "$(release_of "$root")" != "$(release_of "$root$KEPT")" ]; then
     set_obstacle ReleaseChange "the device has moved to another release, and $cause"
   elif has_root_repaired; then
-    set_obstacle GuardFailed "$REPAIRED_BY_ROOT, and $cause"
+    set_obstacle GuardFailed "packages were changed outside a task after a failed upgrade, and $cause"
   elif ! can_exchange_in "$root$KEPT" || is_mounted_on "/usr|/usr/local|$LIBRARY"; then
     set_obstacle UsrNotSwappable "/usr can no longer be swapped, and $cause"
   fi
