@@ -65,11 +65,10 @@ export function* upgradeTrialAdvice({ metadata, status }: Device): Iterable<Advi
     };
   }
   if (obstacle !== undefined) {
-    const step: string | undefined = OBSTACLE_STEPS[obstacle.reason as TrialObstacleReason];
     yield {
       code: "UpgradeTrialUnavailable",
       problem: `The device could not use its upgrade trial: ${obstacleText(obstacle)}`,
-      steps: [step ?? `look up ${obstacle.reason} in docs/guides/upgrade-trial.md`],
+      steps: [obstacleStep(obstacle, undone)],
     };
   }
 }
@@ -93,6 +92,12 @@ function undoneSteps({ verdict }: UndonePackages, obstacle: TrialObstacle | unde
     "if an outage or a power cut explains it, start a task, which tries the packages again",
     `otherwise, ${PIN_OR_WAIT}`,
   ];
+}
+
+function obstacleStep({ reason }: TrialObstacle, undone: UndonePackages | undefined): string {
+  const step: string | undefined = OBSTACLE_STEPS[reason as TrialObstacleReason];
+  if (step === TURN_OFF && undone !== undefined) return `only once the bad package is pinned or fixed, ${TURN_OFF}`;
+  return step ?? `look up ${reason} in docs/guides/upgrade-trial.md`;
 }
 
 function undoneText({ cause, count, packages, verdict }: UndonePackages): string {

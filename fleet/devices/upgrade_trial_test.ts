@@ -50,6 +50,12 @@ Deno.test("describe advises another task only for undecided packages that can ha
   assertMatch(describe, /holds these versions back.*turning the trial off before that would install it/);
 });
 
+Deno.test("describe does not advise turning the trial off at once while that would install undone packages", async () => {
+  const lasting = { ...obstacle, reason: "UsrNotSwappable" };
+  assertMatch((await outputFor({ obstacle: lasting })).describe, /- turn the trial off/);
+  assertMatch((await outputFor({ obstacle: lasting, undone })).describe, /pinned or fixed, turn the trial off/);
+});
+
 Deno.test("status shortens a long list of undone packages, and both commands count the rest", async () => {
   const packages = Array.from({ length: 24 }, (_, index) => `lib${index + 1}=1`);
   const { describe, status } = await outputFor({ undone: { ...undone, packages, count: 61 } });
