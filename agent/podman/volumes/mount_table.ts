@@ -65,8 +65,10 @@ export function missesMount(source: string, target: string, tables: MountTables)
   if (visible === undefined || visible.fstype === "autofs" || seesSource(source, tables)) return false;
   const isBare = (seen: Mount) => layersOf(source, device).some((hidden) => isBindOf(seen, source, hidden));
   const isGone = (seen: Mount) => device.every((mount) => mount["maj:min"] !== seen["maj:min"]);
+  // A lost disk can linger in a second mount. If the source is itself a mount point, its new disk counts all the same.
+  const isReplaced = (seen: Mount) => isGone(seen) || visible.target === source;
   // The path tells a disk that is back from a mere unmount, after which `visible` is the partition beneath the disk.
-  const isDead = (seen: Mount) => isGone(seen) && hasSamePath(seen, source, visible);
+  const isDead = (seen: Mount) => isReplaced(seen) && hasSamePath(seen, source, visible);
   // If the target is behind a symlink of the image, such as `/var/run`, the table lists it under another path.
   const atTarget = container.filter((seen) => seen.target === join(target, "."));
   const candidates = atTarget.length > 0 ? atTarget : container;
