@@ -1,7 +1,7 @@
 #!/bin/sh
 # An OCI hook that keeps the device's /etc/hosts, which Podman copies into each container, from hiding the services of
-# the container's deployment. It runs before and after every start, also one without the agent, and gets the container's
-# state as JSON on its input. hosts-hook.json ignores a failure, so the container starts in any case.
+# the container's deployment, or its extra hosts. It runs before and after every start, also one without the agent, and
+# gets the container's state as JSON on its input. hosts-hook.json ignores a failure, so the container starts in any case.
 #
 # Podman 4.3 has made its copy before the first run, which corrects that copy. Podman 5 makes it afterwards, from a base
 # file that the first run writes (see agent/podman/containers/base_hosts.ts). For a container without a base file, the
@@ -19,18 +19,24 @@ AGENT_STATE=$ROOT/var/lib/harmony-fleet/agent
 strings_of() { grep -o "\"$1\": *\"[^\"]*\"" | cut -d '"' -f 4; }
 annotation() { strings_of "fleet.nationtech.io/$1" <"$config"; }
 
-# without_names FILE NAMES [EXCEPTIONS]: prints a hosts file without the device's entries for a list of names.
+# without_names FILE NAMES [EXTRA-HOSTS]: prints a hosts file without the device's entries for both lists of names.
+# Podman writes the extra hosts first, which tells them from equal entries of the device. Being first does not make them
+# win, because a resolver sorts all the addresses of a name.
 without_names() {
-  awk -v names=",$2," -v exceptions=",localhost,${3:-}," '
+  awk -v names=",$2,${3:-}," -v extra_hosts="${3:-}" '
     function has(list, name) { return index(tolower(list), "," tolower(name) ",") }
+    BEGIN { for (i = split(extra_hosts, extra, ","); i > 0; i--) extra_left[extra[i]]++ }
     { sub(/#.*/, "") }
     step == "device" {
-      for (i = 2; i <= NF; i++) if (has(names, $i) && !has(exceptions, $i)) hiding[$1, $i]
+      for (i = 2; i <= NF; i++) if (has(names, $i) && tolower($i) != "localhost") hiding[$1, $i]
       next
     }
     {
       kept = ""
-      for (i = 2; i <= NF; i++) if (!(($1, $i) in hiding)) kept = kept " " $i
+      for (i = 2; i <= NF; i++) {
+        is_extra = extra_left[$i]-- > 0
+        if (is_extra || !(($1, $i) in hiding)) kept = kept " " $i
+      }
       if (kept != "") print $1 "\t" substr(kept, 2)
     }' step=device "$DEVICE_HOSTS" step=filter "$1"
 }
@@ -45,8 +51,9 @@ running_services() {
 
 correct_copy() {
   names=$services,$(running_services)
-  [ "$names" != , ] || return 0
-  text=$(without_names "$hosts" "$names" "$(annotation extra-hosts)")
+  extra_hosts=$(annotation extra-hosts)
+  [ "$names$extra_hosts" != , ] || return 0
+  text=$(without_names "$hosts" "$names" "$extra_hosts")
   # The file is already mounted in the container, so a rename would not reach the container.
   [ "$text" = "$(cat "$hosts")" ] || printf '%s\n' "$text" >"$hosts"
 }

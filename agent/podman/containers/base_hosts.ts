@@ -45,9 +45,8 @@ export async function withBaseHosts(
 
 /** The annotations that the hook reads. The names of `extraHosts` win over the services, as they do under Docker. */
 export function hostsAnnotations({ baseHostsFile, extraHosts, serviceNames }: SpecWithHosts): Record<string, string> {
-  if (serviceNames === undefined) return {};
   return {
-    [`${OWN_LABEL_PREFIX}service-names`]: serviceNames.join(","),
+    ...serviceNames && { [`${OWN_LABEL_PREFIX}service-names`]: serviceNames.join(",") },
     ...extraHosts && { [`${OWN_LABEL_PREFIX}extra-hosts`]: extraHosts.map(({ name }) => name).join(",") },
     ...baseHostsFile && { [`${OWN_LABEL_PREFIX}base-hosts`]: basename(baseHostsFile) },
   };

@@ -85,7 +85,7 @@ const UNRELATED = "127.0.0.1\tlocalhost\n192.0.2.8\tprinter\n";
 const DEVICE_HOSTS = `127.0.1.1  gateway.lan Gateway # the api\n\n192.0.2.7 db\n192.0.2.9 later\n${UNRELATED}`;
 
 /** Prepares a container as the agent and Podman do, and returns its base file. */
-async function createContainer(root: string, serviceNames: readonly string[]): Promise<string | undefined> {
+async function createContainer(root: string, serviceNames?: readonly string[]): Promise<string | undefined> {
   await writeFiles(root, { "/etc/hosts": DEVICE_HOSTS, [COPY]: "" });
   const content = containerContent(containerOf("api", { extraHosts: [{ name: "db", address: "192.0.2.7" }] }));
   const folder = `${root}/var/lib/harmony-fleet/agent/hosts`;
@@ -111,6 +111,21 @@ Deno.test("filter-hosts.sh removes only the device's entries that have the name 
   });
   await runHook(folder.dir);
   assertEquals(await Deno.readTextFile(folder.dir + COPY), `127.0.1.1\tgateway.lan\n${kept}`);
+});
+
+Deno.test("filter-hosts.sh leaves an extra host only its own address, with or without a shared network", async () => {
+  for (const serviceNames of [["api"], undefined]) {
+    await using folder = await tempFolder();
+    await createContainer(folder.dir, serviceNames);
+    await Deno.mkdir(`${folder.dir}/var/lib/harmony-fleet/agent`, { recursive: true });
+    const extra = "192.0.2.7\tdb\n";
+    const device = `127.0.1.1\tdb.lan DB\n${extra}${UNRELATED}`;
+    await writeFiles(folder.dir, { "/etc/hosts": device, [COPY]: extra + device });
+    for (const stage of ["prestart", "poststart"]) {
+      await runHook(folder.dir);
+      assertEquals(await Deno.readTextFile(folder.dir + COPY), `${extra}127.0.1.1\tdb.lan\n${UNRELATED}`, stage);
+    }
+  }
 });
 
 Deno.test("only a clash gets a base file, which follows the device's file and returns after a loss", async () => {
