@@ -116,7 +116,7 @@ function hasPassedCheck(before: Observation | undefined, now: EngineContainer): 
 }
 
 /** @param containers All containers of the workload */
-function hasRoutineExit(
+function isRoutineSinceLastPoll(
   { failedRunS, observation: before }: Watched,
   now: EngineContainer,
   wanted: WorkloadContainer,
@@ -175,7 +175,7 @@ export class RestartCounts {
         container,
         isExcused,
         isDown: wasStoppedByAgent || shouldStart(container, wanted),
-        isRoutine: !isExcused && known !== undefined && hasRoutineExit(known, container, wanted, containers),
+        isRoutine: !isExcused && known !== undefined && isRoutineSinceLastPoll(known, container, wanted, containers),
         hasPassedCheck: hasPassedCheck(known?.observation, container),
       };
       const hasExcusedExit = known === undefined
@@ -226,25 +226,25 @@ export class RestartCounts {
     // - If the container was down at the last poll, its first start follows no new exit. Subtract one.
     // - If it is down now, its last exit has no start yet. Add one.
     const exits = Math.max(0, starts.all - Number(watched.observation.isDown) + Number(observation.isDown));
-    const restarts = observation.isRoutine ? 0 : exits;
+    const unexpected = observation.isRoutine ? 0 : exits;
     if (observation.isRoutine) {
       watched.routineLengthS = runLengthS(watched.observation.container, observation.container);
     } else if (exits > 0) watched.routineLengthS = undefined;
-    const crashes = observation.isExcused ? 0 : restarts;
+    const crashes = observation.isExcused ? 0 : unexpected;
     const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
     const { exitCode, startedAtS } = observation.container;
     if (observation.isDown && crashes > 0 && !STOPPED_EXIT_CODES.includes(exitCode)) watched.failedRunS = startedAtS;
-    const hasExcusedExit = restarts > 0 && observation.isExcused;
+    const hasExcusedExit = unexpected > 0 && observation.isExcused;
     // The pause of a backoff proves nothing about the container, so its next start counts like the exit.
     const isBack = watched.isDownExcused === true && starts.all > 0;
-    watched.isDownExcused = observation.isDown && (restarts > 0 ? hasExcusedExit : watched.isDownExcused === true);
+    watched.isDownExcused = observation.isDown && (unexpected > 0 ? hasExcusedExit : watched.isDownExcused === true);
     watched.observation = observation;
     watched.total += exits;
     watched.recent += crashes;
     watched.isStopExcused = false;
     // `burst` counts rapid restarts. If the last known restart was long ago, the new ones could be far apart too. They
     // do not prove a crash loop, so count at most one of them.
-    watched.burst = isClose ? watched.burst + restarts : Math.min(1, restarts);
+    watched.burst = isClose ? watched.burst + unexpected : Math.min(1, unexpected);
     // Declare a crash loop only if two polls of Podman both saw restarts. After just one, the container may have
     // recovered already, and should be left running.
     watched.isLooping = isClose && starts.byPodman > 0 && watched.burst >= LOOP_RESTARTS_MIN;
@@ -252,8 +252,8 @@ export class RestartCounts {
     const isUnstable = watched.recent > 0 || hasBackedOff;
     // A start after a routine exit is left out. Otherwise a worker with short runs would never recover from one crash.
     const hasStarted = starts.all > 0 && watched.routineLengthS === undefined;
-    if (restarts > 0 || isUnstable && hasStarted) watched.restartedMs = nowMs;
-    if (restarts > 0) watched.unstableSinceMs ??= nowMs;
+    if (unexpected > 0 || isUnstable && hasStarted) watched.restartedMs = nowMs;
+    if (unexpected > 0) watched.unstableSinceMs ??= nowMs;
     const isWell = !observation.isDown && observation.container.health !== "unhealthy";
     if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) {
       watched.recent = watched.backoffs = 0;
@@ -335,7 +335,7 @@ export class RestartCounts {
     return this.#clock.monotonicMs() < (this.#watchedOf(slot)?.doubtEndsMs ?? 0) || this.isRecovering(slot);
   }
 
-  /** Whether the container's exits between the last two polls, if any, were no crashes. */
+  /** Whether the container's exits between the last two polls were excused, or its last exit was routine. */
   isExcused(slot: SlotPlan): boolean {
     const watched = this.#watchedOf(slot);
     return watched !== undefined && (watched.observation.isExcused || watched.routineLengthS !== undefined);

@@ -117,7 +117,8 @@ const nightlyJob: Scenario = {
         if (example.text.startsWith("fleetctl status")) {
           await rename("postgres", "renamed");
           // A later night comes: the last dump is old, and the script wakes up.
-          await inJob("mv /dumps/*.dump /dumps/old.dump; touch -d 2020-01-01 /dumps/old.dump; killall sleep");
+          await inJob("mv /dumps/*.dump /dumps/old.dump; touch -d 2020-01-01 /dumps/old.dump");
+          await inJob("echo 2020-01-01 >/dev/shm/dumped; killall sleep");
         }
         if (example.text.startsWith("fleetctl restart")) await rename("renamed", "postgres");
         await typeCommand(run, example);
