@@ -63,11 +63,14 @@ process_with() {
 }
 
 # Saves the process and the timeout of the check for this run of the container. The process stays empty unless the check
-# is of the kind that the agent creates: a plain command, with a timeout in whole seconds.
+# has a timeout in whole seconds, and is a plain command or one line for the shell. The agent creates the first kind. The
+# second is the usual HEALTHCHECK of an image, which Podman runs if the manifest has no check.
 save_definition() {
   format='{{with .Config.Healthcheck}}{{.Timeout.Seconds}} {{json .Test}}{{end}}'
   definition=$(timeout "$INSPECT_SECONDS" podman container inspect --format "$format" "$container")
-  arguments=$(printf '%s\n' "$definition" | sed -n 's/^[1-9][0-9]* \["CMD",/[/p')
+  arguments=$(printf '%s\n' "$definition" | sed -nE \
+    -e 's#^[1-9][0-9]* \["CMD",#[#p' \
+    -e 's#^[1-9][0-9]* \["CMD-SHELL",("([^"\\]|\\.)*"\])$#["/bin/sh","-c",\1#p')
   { [ -z "$arguments" ] || process_with "$arguments"; } >"$state/process.json"
   echo "${definition%% *}" >"$state/timeout"
   echo "$conmon" >"$state/conmon"

@@ -73,6 +73,12 @@ Deno.test("health-check.sh skips Podman for a container that stays healthy, and 
   assertEquals(log.replace(Start, LONG_AGO).replace(End, LONG_AGO), logOf("healthy", 0, 0));
 });
 
+Deno.test("health-check.sh runs an image's own check through the shell", () => {
+  using runtime = new Runtime({ definition: `30 ${JSON.stringify(["CMD-SHELL", AWKWARD])}` });
+  assertEquals(runtime.run(2), "podman skipped");
+  assertEquals(JSON.parse(runtime.read(`${STATE}/process.json`)).args, ["/bin/sh", "-c", AWKWARD]);
+});
+
 Deno.test("health-check.sh leaves all checks to Podman for ten minutes after one has failed", () => {
   using runtime = new Runtime({ check: "exit 77" });
   const uptimeS = () => parseInt(Deno.readTextFileSync("/proc/uptime"));
@@ -108,7 +114,8 @@ const LEFT_TO_PODMAN: Record<string, Record<string, string>> = {
   "crun's configuration has another format": { [CONFIG]: JSON.stringify({ process: PROCESS }, null, 2) },
   "Podman's results have another format": { [LOG]: '{"Status":"healthy","FailingStreak":0,"Results":[]}' },
   "Podman does not describe the check": { "bin/podman": "exit 125" },
-  "the check is of another kind": { definition: '30 ["CMD-SHELL","probe"]' },
+  "the check is of another kind": { definition: '30 ["probe"]' },
+  "Podman would join several words for the shell": { definition: '30 ["CMD-SHELL","probe","--all"]' },
 };
 
 for (const [condition, changes] of Object.entries(LEFT_TO_PODMAN)) {
