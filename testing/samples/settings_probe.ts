@@ -20,7 +20,7 @@ const PROBES = [
   ["busybox wc -c <large", `${GZIP_FILE_MAX_BYTES}`],
   ["busybox touch /tmp/x 2>/dev/null || echo read-only", "read-only"],
   ["busybox touch /cache/x && busybox stat -f -c %b /cache | busybox awk '{print $1 / 256}'", "2"],
-  ["busybox stat -f -c %b /dev/shm | busybox awk '{print $1 / 256}'", "8"],
+  ["busybox touch /dev/shm/x && busybox stat -f -c %b /dev/shm | busybox awk '{print $1 / 256}'", "8"],
   ["busybox head -c 3 /dev/radio | busybox wc -c", "3"],
   ["busybox hostname", "probe_1"],
   ["busybox awk '$2 == \"plc\" {print $1}' /etc/hosts", "192.0.2.7"],

@@ -136,6 +136,11 @@ function networkOf(spec: SpecWithHosts): Record<string, unknown> {
 
 const MIB = 1_048_576;
 
+function hasMountAt({ devices = [], tmpfs = [], volumes }: ContainerSpec, path: string): boolean {
+  const hardware = devices.map(({ source, target = source }) => ({ target }));
+  return [...volumes, ...tmpfs, ...hardware].some(({ target }) => join(target, ".") === path);
+}
+
 const SECRETS_FOLDER = { target: "/run/secrets", sizeMiB: 1, mode: "0755" };
 
 /**
@@ -143,10 +148,22 @@ const SECRETS_FOLDER = { target: "/run/secrets", sizeMiB: 1, mode: "0755" };
  * read-only if the root is, and runc then cannot mount a file in it.
  */
 function withSecretsFolder(spec: ContainerSpec, files: readonly MountedSecret[]): ContainerSpec {
-  const { readOnlyRoot, secrets = [], tmpfs = [], volumes } = spec;
-  const isTaken = [...volumes, ...tmpfs].some(({ target }) => join(target, ".") === SECRETS_FOLDER.target);
-  if (!readOnlyRoot || secrets.length + files.length === 0 || isTaken) return spec;
+  const { readOnlyRoot, secrets = [], tmpfs = [] } = spec;
+  if (!readOnlyRoot || secrets.length + files.length === 0 || hasMountAt(spec, SECRETS_FOLDER.target)) return spec;
   return { ...spec, tmpfs: [...tmpfs, SECRETS_FOLDER] };
+}
+
+const SHM_FOLDER = "/dev/shm";
+const SHM_DEFAULT_MIB = 64;
+
+/**
+ * A writable `/dev/shm` for a container with a read-only root, as Docker and Podman 4 give it. Without
+ * `read_write_tmpfs`, Podman 5 mounts its own read-only, so programs cannot create shared memory.
+ */
+function sharedMemoryMounts(spec: ContainerSpec) {
+  if (!spec.readOnlyRoot || hasMountAt(spec, SHM_FOLDER)) return [];
+  const options = [`size=${spec.shmSizeMiB ?? SHM_DEFAULT_MIB}m`, "mode=1777", "noexec"];
+  return [{ type: "tmpfs", source: "tmpfs", destination: SHM_FOLDER, options }];
 }
 
 function mountsOf(spec: ContainerSpec): Record<string, unknown> {
@@ -172,6 +189,7 @@ function mountsOf(spec: ContainerSpec): Record<string, unknown> {
       destination: target,
       options: [...sizeMiB === undefined ? [] : [`size=${sizeMiB}m`], ...mode === undefined ? [] : [`mode=${mode}`]],
     })),
+    ...sharedMemoryMounts(spec),
   ];
   return defined({
     mounts: mounts.length === 0 ? undefined : mounts,

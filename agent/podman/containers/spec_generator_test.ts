@@ -50,6 +50,16 @@ Deno.test("specGenerator() leaves unset fields to the image and the engine", () 
   });
 });
 
+Deno.test("specGenerator() gives a read-only container a writable /dev/shm, unless it mounts its own", () => {
+  const mounts = (more: Partial<WorkloadContainer>) => {
+    const app = { name: "app", image: "localhost/app:1", readOnlyRoot: true, ...more };
+    return specGenerator(containerSpec(app, ownerOf(entryOf(1, [app]), app), "n"), { size: 65_536 }).mounts;
+  };
+  const shm = { type: "tmpfs", source: "tmpfs", destination: "/dev/shm" };
+  assertEquals(mounts({}), [{ ...shm, options: ["size=64m", "mode=1777", "noexec"] }]);
+  assertEquals(mounts({ tmpfs: [{ target: "/dev/shm", sizeMiB: 2 }] }), [{ ...shm, options: ["size=2m"] }]);
+});
+
 Deno.test("engineReference() prefers the digest to the tag", () => {
   const digest = `@sha256:${"a".repeat(64)}`;
   assertEquals(engineReference(`r.io:5000/a/b:1.2${digest}`), `r.io:5000/a/b${digest}`);
