@@ -441,6 +441,11 @@ export class FakeEngine implements ContainerEngine {
     this.#put(id, { health: !passes && /^exit [1-9]/.test(command.at(-1) ?? "") ? "unhealthy" : "healthy" });
   }
 
+  /** Fails the image's own `HEALTHCHECK`, which Podman runs for a container that was created without a check. */
+  failImageCheck(id: string): void {
+    this.#put(id, { health: "unhealthy" });
+  }
+
   /** What Podman does by a restart policy: the container ends and is started again at once, however often. */
   restart(id: string, times = 1, exitCode = 1): void {
     const restarts = (this.#containers.get(id)?.container.restarts ?? 0) + times;

@@ -166,7 +166,8 @@ export class RestartCounts {
     const watched = new Map<string, Watched>();
     for (const { owner, state, wanted } of slots) {
       if (state.kind !== "present" || wanted === undefined) continue;
-      const { container } = state;
+      // Podman also runs an image's own check. Its failure must not keep a container from recovering after a crash.
+      const container = wanted.healthCheck === undefined ? { ...state.container, health: null } : state.container;
       const known = this.#watched.get(container.id);
       const wasStoppedByAgent = container.phase === "exited" && container.startedAtS === known?.stoppedRunS;
       const isExcused = known?.isStopExcused || this.#downtimes.excuses(owner, this.#observedMs);

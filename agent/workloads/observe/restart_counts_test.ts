@@ -58,6 +58,14 @@ test(
   },
 );
 
+test("a container recovers from a crash although its image's own check fails", {}, async (world, id) => {
+  world.engine.restart(id);
+  world.engine.failImageCheck(id);
+  await world.until("the report", () => world.life.view("web-1")?.phase === "failed");
+  await world.clock.advance(300_000);
+  assertEquals(world.life.view("web-1")?.phase, "ready");
+});
+
 for (const restartPolicy of ["always", "on-failure"] as const) {
   test(
     `a crash loop backs off up to a minute for an hour, and then 5 minutes, under the policy ${restartPolicy}`,
