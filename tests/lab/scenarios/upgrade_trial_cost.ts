@@ -7,6 +7,7 @@ import { assertEquals } from "@std/assert";
 import { existsSync } from "node:fs";
 import { statfs } from "node:fs/promises";
 import { basename } from "node:path";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import type { Device } from "../device.ts";
 import type { LabFleet } from "../lab_fleet.ts";
@@ -15,7 +16,6 @@ import type { NoteFigure, Scenario } from "../scenario.ts";
 import { addAllPatches, installOldVersions, sharePatches } from "../trials/debian_patches.ts";
 import { KEPT_SYSTEM, TASK_TIMEOUT_MS, UPGRADE_GUARD } from "../trials/guard.ts";
 import { repeating } from "../trials/power.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 
 const MIB = 1_024 ** 2;
 
@@ -34,6 +34,10 @@ async function writtenMib(device: Device): Promise<number> {
 async function measure(lab: LabFleet, packages: PackageLab, hasTrial: boolean, note: NoteFigure): Promise<void> {
   const { device } = lab;
   await installOldVersions(device, ["*"]);
+  // Until a reboot, running programs keep the replaced files on the disk.
+  await device.shutDown("reboot");
+  await device.boot();
+  await lab.agentReady("1.0.0");
   const writtenBefore = await writtenMib(device);
   const usedBefore = await usedMib(device);
   let usedMax = usedBefore;
