@@ -87,6 +87,7 @@ fail_check() {
 prepare_rollback() {
   say "undoes the packages, because $cause"
   await_idle
+  await "$UPDATER_SECONDS" has_takeover_ended
   await_early_boot
   find_rollback_obstacle
   if [ -n "$obstacle" ]; then
@@ -96,6 +97,11 @@ prepare_rollback() {
   never_fail note_brought_versions
   never_fail in_settings_layer undo_settings
   fire Prepared
+}
+
+# The takeover of a new updater writes into the carried folders until its last step, when the updater is already idle.
+has_takeover_ended() {
+  case $(property fleet-updater-takeover.service ActiveState) in active | activating | deactivating) return 1 ;; esac
 }
 
 restore_system() {

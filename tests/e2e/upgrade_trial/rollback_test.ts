@@ -163,3 +163,14 @@ test("a device that cannot have a trial says why, and keeps nothing", async (dev
   await space.installInTask();
   await assertObstacle(/^GuardFailed: the settings of an earlier task/);
 });
+
+test(
+  "a rollback waits for a new updater's takeover, and keeps the hook that it has installed",
+  async (device, space) => {
+    const hook = "device/usr/share/containers/oci/hooks.d/harmony-fleet.json";
+    await device.upgrade();
+    space.write({ [hook]: "new" });
+    await device.boot({ ...OFFLINE, takeoverEndS: 900 });
+    assertEquals([space.uptimeS, device.layers, space.find(hook)], [900, "old/own", "new"]);
+  },
+);

@@ -37,6 +37,7 @@ export interface Boot {
   readonly repositoryS?: number;
   readonly isEmergency?: boolean;
   readonly updaterIdleS?: number;
+  readonly takeoverEndS?: number;
   readonly powerOffS?: number;
   /** How long each of the guard's pauses lasts. */
   readonly stepS?: number;
@@ -62,6 +63,7 @@ const HEALTHY: Required<Boot> = {
   repositoryS: 0,
   isEmergency: false,
   updaterIdleS: 0,
+  takeoverEndS: 0,
   powerOffS: 3_600,
   stepS: 300,
   offS: 0,

@@ -31,6 +31,7 @@ case ${0##*/} in
       *ActiveState*fleet-agent*) [ "$uptime" -lt "$agentReadyS" ] || echo active ;;
       *StatusText*) if [ "$uptime" -lt "$agentReadyS" ]; then echo "$agentStatus"; else echo 'agent 1.0.0 is ready'; fi ;;
       *emergency.target) [ "$isEmergency" = false ] || echo active ;;
+      *fleet-updater-takeover*) [ "$uptime" -ge "$takeoverEndS" ] || echo deactivating ;;
       *fleet-updater*) echo active ;;
     esac
     ;;
