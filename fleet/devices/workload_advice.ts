@@ -48,7 +48,7 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   ImageUnavailable: {
     steps: [
       "check the image's name in the manifest, and the device's login if the registry needs one",
-      "if the registry was down or limits pulls, wait: devices pull again by themselves",
+      "if the error says that the registry was down or limits pulls, devices pull again by themselves",
       "on the device: check that it reaches the registry and has free disk space",
     ],
     isInAgentLog: true,

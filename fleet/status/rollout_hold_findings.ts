@@ -84,7 +84,7 @@ function causeHint(resource: StagedResource, view: FleetView): Hint | undefined 
   }
   const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid);
   if (areDownloadsFailing(tally)) {
-    return hint`check the image and its login, or wait if the registry is down, because devices pull again by themselves`;
+    return hint`fix the cause that the devices' error names: the image, its login or the registry`;
   }
   const isAboutRemoval = resource.status?.valueChange?.action === "removed" && !hasSucceeded(resource.status.rollout);
   if (isAboutRemoval || !haveMostFailedWith(tally, (reason) => reason === "SecretMissing")) return undefined;

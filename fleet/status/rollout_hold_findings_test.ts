@@ -165,7 +165,7 @@ Deno.test("findings name the label of silent devices, and a rollout's count only
   ]);
 });
 
-Deno.test("failed downloads call for a retry of a release and for patience with a deployment, before any undo", async () => {
+Deno.test("failed downloads call for a retry of a release and for a look at a deployment's error, before any undo", async () => {
   const fleet = await MemoryFleet.open();
   const { upgrade } = target("RolledBack");
   assert(upgrade !== undefined);
@@ -178,7 +178,7 @@ Deno.test("failed downloads call for a retry of a release and for patience with 
     /; once .* 'fleetctl release retry agent' tries again; if the change is at fault, .*undo/,
   );
   const { findings } = await reportOn({ ...FAILED, rollout }, "ImageUnavailable");
-  assertEquals(findings.map(({ next }) => next.includes("its login, or wait if the registry is down")), [true, true]);
+  assertEquals(findings.map(({ next }) => next.includes("fix the cause that the devices' error names")), [true, true]);
 });
 
 for (const reason of ["DevicesSilent", "DevicesRestarting", "BrakeApplied"] as const) {
