@@ -18,6 +18,7 @@ type EngineErrorCode =
   | "E_ENGINE_NO_HARDWARE"
   | "E_ENGINE_NO_CONTAINER"
   | "E_ENGINE_DAMAGED"
+  | "E_ENGINE_MOUNT_TABLE"
   | "E_ENGINE_REFUSED"
   | "E_ENGINE_ANSWER";
 
@@ -26,6 +27,7 @@ const ENVIRONMENT: ReadonlySet<EngineErrorCode> = new Set([
   "E_ENGINE_TIMEOUT",
   "E_ENGINE_PULL",
   "E_ENGINE_DAMAGED",
+  "E_ENGINE_MOUNT_TABLE",
 ]);
 
 export function engineError(code: EngineErrorCode, message: string, cause?: unknown): FleetError {

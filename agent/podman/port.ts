@@ -16,6 +16,7 @@
  * | `E_ENGINE_ADDRESS_TAKEN` | policy | another container runs with the static address |
  * | `E_ENGINE_NO_SECRET` | policy | a required secret is not on the device |
  * | `E_ENGINE_NO_HARDWARE` | policy | a required device node is not there |
+ * | `E_ENGINE_MOUNT_TABLE` | environment | the mounts of a container cannot be listed |
  * | `E_ENGINE_NO_CONTAINER` | policy | the container does not exist |
  * | `E_ENGINE_DAMAGED` | environment | the engine cannot read the layers of an image or container |
  * | `E_ENGINE_REFUSED` | policy | any other refusal, with the engine's message |
@@ -269,8 +270,11 @@ export interface ContainerEngine {
    * mere unmount, and while the source of any bind is missing.
    *
    * @throws {FleetError} `E_ENGINE_TIMEOUT` within seconds if a source hangs, as the restart would too
+   * @throws {FleetError} `E_ENGINE_MOUNT_TABLE` if the mounts cannot be listed
    */
   hasMissedMount(id: string, binds: readonly Bind[]): Promise<boolean>;
+  /** Whether the sources of all these binds exist. False within seconds if one hangs. It writes nothing. */
+  canBind(binds: readonly Bind[]): Promise<boolean>;
   /**
    * Whether the container was created by a different Podman version than the current one. Also true if it has no
    * version label, as older agents set none.

@@ -48,6 +48,8 @@ function imageIdOf(image: string): string {
 
 /** A container engine in memory. */
 export class FakeEngine implements ContainerEngine {
+  /** The paths that do not exist. A container that binds one can be neither created nor started. */
+  readonly missingSources = new Set<string>();
   readonly images = new Set<string>();
   readonly registry = new Map<string, RegistryAnswer>();
   /** The images of which a part has arrived. */
@@ -195,6 +197,10 @@ export class FakeEngine implements ContainerEngine {
     return binds.some(({ source }) => this.#containers.get(id)?.missedMounts?.includes(source));
   }
 
+  async canBind(binds: readonly Bind[]): Promise<boolean> {
+    return binds.every(({ source }) => !this.missingSources.has(source));
+  }
+
   async isFromOtherVersion({ id }: EngineContainer): Promise<boolean> {
     return this.#containers.get(id)?.version !== this.installedVersion;
   }
@@ -256,7 +262,7 @@ export class FakeEngine implements ContainerEngine {
       if (missing !== undefined) {
         throw engineError("E_ENGINE_NO_SECRET", `Cannot create ${spec.name}: ${missing.name}: no such secret`);
       }
-      this.#requireHardware(spec, "create");
+      this.#requirePaths(spec, "create");
       if (this.#lacksRoom) throw new DiskFullError(`Cannot create ${spec.name}: no space left on device`);
       const id = (++this.#ids).toString(16).padStart(64, "0");
       const container: EngineContainer = {
@@ -293,7 +299,7 @@ export class FakeEngine implements ContainerEngine {
         : this.broken.get(spec.name) ?? this.broken.get(container.name) ?? this.#portProblem(id);
       if (problem !== undefined) throw engineError("E_ENGINE_REFUSED", `Cannot start ${container.name}: ${problem}`);
       if (container.phase !== "running") {
-        this.#requireHardware(spec, "start");
+        this.#requirePaths(spec, "start");
         const conflict = this.addresses.conflictOf(id);
         if (conflict) throw engineError("E_ENGINE_ADDRESS_TAKEN", `Cannot start ${container.name}: ${conflict}`);
         const health = spec.healthCheck === undefined ? null : "starting";
@@ -414,7 +420,9 @@ export class FakeEngine implements ContainerEngine {
     for (const made of this.#containers.values()) made.missedMounts = [...made.missedMounts ?? [], folder];
   }
 
-  #requireHardware({ devices = [], name }: ContainerSpec, what: string): void {
+  #requirePaths({ devices = [], name, volumes = [] }: ContainerSpec, what: string): void {
+    const bind = volumes.find(({ source }) => this.missingSources.has(source));
+    if (bind) throw engineError("E_ENGINE_REFUSED", `Cannot ${what} ${name}: statfs ${bind.source}: no such file`);
     const missing = devices.find(({ source }) => this.#unplugged.has(source));
     if (missing === undefined) return;
     throw engineError("E_ENGINE_NO_HARDWARE", `Cannot ${what} ${name}: statfs ${missing.source}: no such file`);
@@ -470,6 +478,7 @@ export class FakeEngine implements ContainerEngine {
   boot(): void {
     for (const [id, { container, isDamaged, spec }] of this.#containers) {
       if (spec.restartPolicy !== "always" || container.phase === "running" || isDamaged) continue;
+      if (spec.volumes?.some(({ source }) => this.missingSources.has(source))) continue;
       if (this.broken.has(spec.name) || this.#portProblem(id) || this.addresses.conflictOf(id)) continue;
       const health = spec.healthCheck === undefined ? null : "starting";
       this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), health });

@@ -338,6 +338,10 @@ export class PodmanEngine implements ContainerEngine {
     return this.#lateMounts.hasMissedMount(id, binds);
   }
 
+  canBind(binds: readonly Bind[]): Promise<boolean> {
+    return this.#lateMounts.canBind(binds);
+  }
+
   async isFromOtherVersion({ labels }: Pick<EngineContainer, "labels">): Promise<boolean> {
     return labels[VERSION_LABEL]?.replace(STATIC_ADDRESS_SUFFIX, "") !== await this.version();
   }

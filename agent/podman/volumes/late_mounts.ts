@@ -11,9 +11,11 @@
  */
 import { join } from "node:path";
 import { decodeBytes, list, object } from "../../../contracts/core/codec.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
 import { anyString, inspectedProcesses } from "../api/podman_answers.ts";
 import { inspectContainer, type PodmanApi } from "../api/podman_api.ts";
+import { engineError } from "../engine_error.ts";
 import type { Bind } from "../port.ts";
 import { missesMount, type Mount, type MountTables, seesSource } from "./mount_table.ts";
 import { boundedLookup, resolveSymlinks } from "./path_lookups.ts";
@@ -22,6 +24,7 @@ import { boundedLookup, resolveSymlinks } from "./path_lookups.ts";
 const LOOKUP_MS = 2_000;
 /** Timeout for `findmnt`, in ms. It needs a few ms on an idle device. */
 const FINDMNT_MS = 10_000;
+const FINDMNT_FORMAT = ["--list", "--json", "--nocanonicalize", "--output", "TARGET,MAJ:MIN,FSROOT,FSTYPE"];
 
 const mount = object({ target: anyString, "maj:min": anyString, fsroot: anyString, fstype: anyString });
 const findmntOutput = object({ filesystems: list(mount, Number.MAX_SAFE_INTEGER) });
@@ -29,17 +32,25 @@ const findmntOutput = object({ filesystems: list(mount, Number.MAX_SAFE_INTEGER)
 /**
  * Reads the mounts of a process. Deno does not let the agent read `/proc` itself.
  *
- * @returns no mounts if the process has ended, or `findmnt` cannot run
+ * @returns no mounts if the process has ended
+ * @throws {FleetError} `E_ENGINE_MOUNT_TABLE` if `findmnt` does not work
  */
-export async function readMounts(pid: number): Promise<readonly Mount[]> {
-  const args = ["--task", `${pid}`, "--list", "--json", "--nocanonicalize", "--output", "TARGET,MAJ:MIN,FSROOT,FSTYPE"];
-  const run = (signal: AbortSignal) =>
-    new Deno.Command("/bin/findmnt", { args, signal, clearEnv: true, stdin: "null", stderr: "null" }).output();
+export async function readMounts(pid: number, findmnt = "/bin/findmnt"): Promise<readonly Mount[]> {
+  const run = (task: number) => {
+    const args = ["--task", `${task}`, ...FINDMNT_FORMAT];
+    const output = (signal: AbortSignal) =>
+      new Deno.Command(findmnt, { args, signal, clearEnv: true, stdin: "null" }).output();
+    return withDeadline(FINDMNT_MS, "list mounts", output);
+  };
   try {
-    const { stdout } = await withDeadline(FINDMNT_MS, "list mounts", run);
-    return decodeBytes(findmntOutput, stdout, stdout.length).filesystems;
-  } catch {
-    return [];
+    const { stdout, success } = await run(pid);
+    if (success) return decodeBytes(findmntOutput, stdout, stdout.length).filesystems;
+    // The exit code is the same for an ended process as for any other failure, so try a process that is alive.
+    const own = await run(Deno.pid);
+    if (own.success) return [];
+    throw new Error(new TextDecoder().decode(own.stderr).trim() || `exit code ${own.code}`);
+  } catch (error) {
+    throw engineError("E_ENGINE_MOUNT_TABLE", `Cannot look for late mounts with ${findmnt}: ${errorText(error)}`);
   }
 }
 
@@ -66,7 +77,15 @@ export class LateMounts {
     if (!Pid || !ConmonPid) return false;
     // The container's monitor, conmon, has the mounts that a restart would bind. The agent's sandbox has other ones.
     const tables = { device: await readMounts(ConmonPid), container: await readMounts(Pid) };
-    if (!await this.#missesAny(binds, tables)) return false;
+    return await this.#missesAny(binds, tables) && await this.#areBindable(binds);
+  }
+
+  /** Implements `ContainerEngine.canBind`. */
+  canBind(binds: readonly Bind[]): Promise<boolean> {
+    return this.#areBindable(binds).catch(() => false);
+  }
+
+  async #areBindable(binds: readonly Bind[]): Promise<boolean> {
     for (const { source } of binds) if (!await this.#isBindable(source)) return false;
     return true;
   }

@@ -136,6 +136,11 @@ export class SlotAttempts {
     return this.#ensureAttempts(slot).notBeforeMs > nowMs;
   }
 
+  /** Allows an immediate retry, except after a rollback. If that retry fails, the delays continue to grow. */
+  endBackoff(slot: SlotPlan): void {
+    this.#ensureAttempts(slot).notBeforeMs = 0;
+  }
+
   /**
    * Records that all planned steps for a container succeeded. Even a success lengthens the delay before the next
    * action. So if a container keeps breaking after each repair, the agent repairs it less and less often.

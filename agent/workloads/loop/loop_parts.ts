@@ -34,6 +34,7 @@ import { CrashLoops } from "../remedies/crash_loops.ts";
 import { FullLayers } from "../remedies/full_layers.ts";
 import { LateDns } from "../remedies/late_dns.ts";
 import { MisplacedContainers } from "../remedies/misplaced_containers.ts";
+import { MissingSources } from "../remedies/missing_sources.ts";
 import { OutdatedContainers } from "../remedies/outdated_containers.ts";
 import { RequestedRestarts } from "../remedies/requested_restarts.ts";
 import { Comebacks } from "../report/comebacks.ts";
@@ -133,6 +134,8 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
     crashLoops: new CrashLoops({ ...options, identities }, restarts),
     lateDns: new LateDns({ ...options, announceStop, changes, identities }),
     misplaced: new MisplacedContainers({ ...options, announceStop, identities }),
+    upkeepSources: new MissingSources(upkeepAttempts),
+    changeSources: new MissingSources(changes.attempts),
     outdated: new OutdatedContainers(clock, upkeepAttempts, requestedRestarts, options.log),
   };
 

@@ -119,6 +119,9 @@ async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promi
   // Restart containers that misbehave, or that a user asked to restart, before running the plan's steps. Those steps
   // could otherwise delay a restart for many passes.
   if (await applyRemedy(plan, parts)) return "changed";
+  // Look for missing bind sources before the steps, so that this pass starts a container whose disk has arrived.
+  await parts.upkeepSources.check(plan.upkeep, parts);
+  await parts.changeSources.check(plan.changes.flatMap(({ incoming }) => incoming), parts);
   const replan = (containers: readonly EngineContainer[]) => upkeepDuringChange(containers, parts, signal);
   const outcome = await applyPlan(plan, { ...parts, slots: plan.upkeep, replan, signal });
   // Return before `lookAgainIn`, which would overwrite the retry delay that a Podman outage may have set.

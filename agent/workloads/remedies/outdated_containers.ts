@@ -119,7 +119,7 @@ export class OutdatedContainers {
       } catch (error) {
         if (!isFleetError(error) && !(error instanceof StepFailure)) throw error;
         const fields = { container: container.name, error: errorText(error) };
-        if (isFleetError(error, "E_ENGINE_TIMEOUT")) {
+        if (isFleetError(error, "E_ENGINE_TIMEOUT") || isFleetError(error, "E_ENGINE_MOUNT_TABLE")) {
           this.#log.state(`outdated ${slot.key}`, "cannot check a container", fields, "warn");
         }
       }

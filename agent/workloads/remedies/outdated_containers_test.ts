@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
+import { createLogger } from "../../../lib/log.ts";
 import {
   app,
   desire,
@@ -12,6 +13,7 @@ import {
 } from "../../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
 import { WORKLOAD_RESYNC_MS } from "../../config.ts";
+import { engineError } from "../../podman/engine_error.ts";
 
 const PORT = "/dev/ttyUSB0";
 const devices = [{ source: PORT, target: "/dev/meter" }];
@@ -104,6 +106,19 @@ storyTest("a late disk restarts no container during the startup check of another
   world.engine.mountDisk(MEDIA);
   assertEquals(await restartsOf(world), []);
 }, [PLAYER, app("ui", "2")]);
+
+storyTest("a mount table that cannot be read is logged once, and restarts nothing", async (world) => {
+  const lines: string[] = [];
+  world.log = createLogger({ sink: (line) => lines.push(line), format: "json" });
+  const { desiredState } = world;
+  reboot(world);
+  world.desiredState = desiredState;
+  world.begin();
+  await world.clock.advance(WORKLOAD_RESYNC_MS);
+  world.engine.hasMissedMount = () => Promise.reject(engineError("E_ENGINE_MOUNT_TABLE", "no findmnt"));
+  assertEquals(await restartsOf(world), []);
+  assertEquals(lines.filter((line) => line.includes("no findmnt")).length, 1);
+}, [PLAYER]);
 
 const DB = [app("db", "1", 5432, { devices })];
 
