@@ -15,6 +15,8 @@ import type { EngineContainer } from "../port.ts";
 /** How far before a restart Podman's events are searched for the previous run's exit, in s. */
 const EVENTS_BEFORE_S = 60;
 const EVENTS_TIMEOUT_MS = 5_000;
+/** How often one listing may ask for a container's events. The next listing is too late: an unknown code is a crash. */
+const EVENTS_ATTEMPTS = 2;
 
 type Listed = Decoded<typeof listed>;
 
@@ -138,12 +140,15 @@ async function exitCodeBeforeRestart(
   const filters = JSON.stringify({ container: [id], event: ["died"] });
   const query = { stream: "false", since: String(startedAtS - EVENTS_BEFORE_S), filters };
   const request = { what: `read the events of ${id.slice(0, 12)}`, path: "/libpod/events", query };
-  try {
-    const { body } = await api.ask({ ...request, method: "GET", timeoutMs: EVENTS_TIMEOUT_MS, signal });
-    const code = [...body.matchAll(/"containerExitCode":"(\d+)"/g)].at(-1)?.[1];
-    return code === undefined ? undefined : Number(code);
-  } catch (error) {
-    if (!isFleetError(error)) throw error;
-    return undefined;
+  for (let attempt = 0; attempt < EVENTS_ATTEMPTS; attempt++) {
+    try {
+      const { body, status } = await api.ask({ ...request, method: "GET", timeoutMs: EVENTS_TIMEOUT_MS, signal });
+      if (status !== 200) continue;
+      const code = [...body.matchAll(/"containerExitCode":"(\d+)"/g)].at(-1)?.[1];
+      return code === undefined ? undefined : Number(code);
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+    }
   }
+  return undefined;
 }
