@@ -12,8 +12,14 @@
  */
 import { type Decoder, flag, integer, list, object, oneOf, optional } from "../core/codec.ts";
 import { detail, deviceId, instant, reason, sha256Hex, shortText, uuid } from "../core/formats.ts";
-import { IN_FLIGHT_MAX, ROLLOUT_CANARIES_MAX, ROLLOUT_IDENTITIES_MAX } from "../core/limits.ts";
+import {
+  DEPLOYMENT_CONTAINERS_MAX,
+  IN_FLIGHT_MAX,
+  ROLLOUT_CANARIES_MAX,
+  ROLLOUT_IDENTITIES_MAX,
+} from "../core/limits.ts";
 import { described } from "../core/schema.ts";
+import { containerName } from "../containers/container_formats.ts";
 import { secretVersion } from "../containers/secrets.ts";
 import { type ValueChange, valueChange } from "./value_change.ts";
 import { COHORTS_MAX, CRASHES_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "./wave_limits.ts";
@@ -158,7 +164,7 @@ const canary = object({
     pausedAt: optional(instant),
     reboots: optional(integer(1)),
     excusedExit: optional(integer(0)),
-    comeback: optional(oneOf(["awaited", "seen"])),
+    awaited: optional(list(containerName, DEPLOYMENT_CONTAINERS_MAX)),
   })),
 });
 /** A device that gets a change first. */
@@ -186,8 +192,11 @@ export type Canary = {
     readonly reboots?: number;
     /** Identifies the last excused exit of a container that the soak has seen. Another one makes it start over. */
     readonly excusedExit?: number;
-    /** Set if a container was starting again when the soak's time was up. The soak ends once it is `seen` to be up. */
-    readonly comeback?: "awaited" | "seen";
+    /**
+     * The containers that were starting again when the soak's time was up, and have not been seen up since. An empty
+     * list means that the wait is over.
+     */
+    readonly awaited?: string[];
   };
 };
 

@@ -35,8 +35,8 @@ export interface Report
   readonly error?: string;
   /** Set while the device is applying the deployment and at least one container is not up yet. */
   readonly isStarting?: true;
-  /** Set while the deployment stays `ready`, although a container is not up yet after a restart that was no crash. */
-  readonly isComingBack?: true;
+  /** The containers that are not up yet after a restart that was no crash, while the deployment stays `ready`. */
+  readonly comingBack?: readonly string[];
   /** Set if a previous job has failed to run again after a rollback. */
   readonly hasFailedRerun?: true;
   /** When the device last saved a local edit, by the broker's clock. Absent if that was long before its report. */
@@ -70,15 +70,17 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
     reason,
     error,
     failedContainer: status.failedContainer,
-    isComingBack: isComingBack(status) || undefined,
+    comingBack: namesComingBack(status),
     hasFailedRerun: status.failedRerun !== undefined || undefined,
     editSavedAtMs: editSavedAtMs(status, receivedAtMs),
     ...own,
   });
 }
 
-function isComingBack({ containers, phase }: DeploymentStatus): boolean {
-  return phase === "ready" && containers.some(({ state }) => state !== "running" && state !== "completed");
+function namesComingBack({ containers, phase }: DeploymentStatus): string[] | undefined {
+  if (phase !== "ready") return undefined;
+  const starting = containers.filter(({ state }) => state !== "running" && state !== "completed");
+  return starting.length === 0 ? undefined : starting.map(({ name }) => name);
 }
 
 function isStarting({ containers, missed, phase }: DeploymentStatus): boolean {

@@ -127,7 +127,7 @@ function processOf({ device: { status }, entry, info, report }: WorkloadView): P
     // reports the restart as a failure, which ends the `ready` phase.
     id: report.spell ?? 0,
     excusedExit: report.excusedExitMs,
-    isComingBack: report.isComingBack,
+    comingBack: report.comingBack,
     // Track reboots separately. A reboot restarts the containers, but does not always change the device's report.
     boot: info?.boot,
     sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0),

@@ -92,21 +92,22 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   // To pass, the device must send a heartbeat after its soak ends. Elapsed time alone does not show that it is
   // still alive.
   const hasLasted = (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
-  if (hasLasted) return finishSoak(soak, process?.isComingBack ?? false);
+  if (hasLasted) return finishSoak(soak, process?.comingBack ?? []);
   // Tolerate one reboot, because a power cut or a system upgrade can reboot any device. A change that crashes the
   // machine will cause a second one.
   return { result: (soak.reboots ?? 0) > 1 ? "rebooted" : "underWay", soak };
 }
 
 /**
- * Ends a soak whose time is up, unless a container is still starting again after a routine exit.
+ * Ends a soak whose time is up, once each container that was then starting again has been seen up.
  *
- * A soak waits only once. All canaries must have passed at the same moment, which might never come if each later exit
- * of a worker took the result back.
+ * A soak waits only once, and a later exit adds no container to the wait. With several workers or several canaries,
+ * there might never be a moment at which all containers are up.
  */
-function finishSoak(soak: Soak, isComingBack: boolean): Attempt {
-  if (isComingBack && soak.comeback !== "seen") return { result: "underWay", soak: { ...soak, comeback: "awaited" } };
-  return { result: "passed", soak: soak.comeback === undefined ? soak : { ...soak, comeback: "seen" } };
+function finishSoak(soak: Soak, comingBack: readonly string[]): Attempt {
+  if (soak.awaited === undefined && comingBack.length === 0) return { result: "passed", soak };
+  const awaited = (soak.awaited ?? comingBack).filter((name) => comingBack.includes(name));
+  return { result: awaited.length === 0 ? "passed" : "underWay", soak: { ...soak, awaited } };
 }
 
 /**
@@ -146,7 +147,7 @@ function continueSoak(soak: Soak | undefined, process: Process, nowMs: number): 
   // A new agent process reports no excused exit until it has seen one.
   const hasExited = excusedExit !== undefined && excusedExit !== soak.excusedExit;
   if (!hasExited) return resumeSoak(soak, nowMs);
-  return resumeSoak(defined({ ...soak, since: fresh.since, excusedExit, comeback: undefined }), nowMs);
+  return resumeSoak(defined({ ...soak, since: fresh.since, excusedExit, awaited: undefined }), nowMs);
 }
 
 /** Lets a soak go on, without counting the time for which it was paused. */

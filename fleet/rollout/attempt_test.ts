@@ -164,10 +164,26 @@ Deno.test("a soak that an excused exit starts over counts no time offline", () =
 });
 
 Deno.test("a soak goes on while a worker starts again, but ends only once the worker is up", () => {
-  const starting = (afterMs: number) => heard(afterMs, { isComingBack: true, sinceMs: START_MS + afterMs });
+  const starting = (afterMs: number) => heard(afterMs, { comingBack: ["mail"], sinceMs: START_MS + afterMs });
   assertEquals(resultsOf(heard(0), starting(SOAK_MS - 1), heard(SOAK_MS)), ["underWay", "underWay", "passed"]);
   assertEquals(
     resultsOf(heard(0), starting(SOAK_MS), starting(SOAK_MS + 1), heard(SOAK_MS + 2), starting(SOAK_MS + 3)),
     ["underWay", "underWay", "underWay", "passed", "passed"],
   );
+});
+
+/** The results once the soak's time is up, for each list of containers that are starting again. */
+function resultsWhileStarting(...steps: string[][]): Result[] {
+  return resultsOf(...steps.map((comingBack, index) => heard(SOAK_MS + index, { comingBack })));
+}
+
+Deno.test("a soak ends once each worker that it awaits has been up, although another is always starting", () => {
+  assertEquals(
+    resultsWhileStarting(["mail", "pdf"], ["pdf", "sms"], ["sms", "mail"], ["mail", "pdf"]),
+    ["underWay", "underWay", "passed", "passed"],
+  );
+});
+
+Deno.test("a soak does not end while one worker stays down, although the others come back", () => {
+  assertEquals(resultsWhileStarting(["mail", "pdf"], ["pdf"], ["pdf", "sms"]), ["underWay", "underWay", "underWay"]);
 });

@@ -128,10 +128,10 @@ export interface Process {
    */
   readonly excusedExit?: number | undefined;
   /**
-   * Whether a container has yet to start or to pass its health check after a restart that was no crash. The soak goes
-   * on meanwhile, but cannot end.
+   * The names of the containers that have yet to start or to pass their health checks after a restart that was no
+   * crash. Absent if there are none.
    */
-  readonly isComingBack?: boolean | undefined;
+  readonly comingBack?: readonly string[] | undefined;
 }
 
 /**
