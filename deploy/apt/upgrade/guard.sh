@@ -77,8 +77,6 @@ begin_upgrade() {
 keep() {
   install -d -m 700 -- "$root$UPGRADE_GUARD"
   lock_and_read
-  # The repaired system becomes the rollback target, as after any other run of dpkg by root.
-  ! has_root_repaired || fire Dropped
   case $(column_of_state VERDICT) in
     accepted | undecided) begin_trial "$1" ;;
     *) extend_trial "$1" ;;
@@ -108,10 +106,10 @@ try_keeping() {
 
 # The present system has not passed a trial, so the kept one stays the rollback target.
 extend_trial() {
+  never_fail skip_other_edits
   task=$1 boots=0 left_database=''
   fire TaskKeeps
   [ "$state" = system-upgrading ] || { warn "cannot begin an upgrade in the state $state" && exit 1; }
-  never_fail skip_other_edits
 }
 
 # The task has run dpkg for the last time.

@@ -34,15 +34,10 @@ find_rollback_obstacle() {
     set_obstacle GuardFailed "the kept system is gone, and $cause"
   elif [ "$(release_of "$root")" != "$(release_of "$root$KEPT")" ]; then
     set_obstacle ReleaseChange "the device has moved to another release, and $cause"
-  elif has_root_repaired; then
-    set_obstacle GuardFailed "packages were changed outside a task after a failed upgrade, and $cause"
   elif ! can_exchange_in "$root$KEPT" || is_mounted_on "/usr|/usr/local|$LIBRARY"; then
     set_obstacle UsrNotSwappable "/usr can no longer be swapped, and $cause"
   fi
 }
-
-# Weeks may lie between a failed dpkg and the trial. If root has run dpkg meanwhile, a rollback would undo root's work too.
-has_root_repaired() { [ -n "$left_database" ] && has_dpkg_run_since "$left_database"; }
 
 release_of() { lines_in "$1/usr/lib/os-release" | sed -n 's/^VERSION_CODENAME=//p'; }
 

@@ -120,10 +120,22 @@ skip_other_edits() {
   fi
 }
 
+# Prints the paths in which $work/now differs from the last noted listing. Weeks may lie between a failed dpkg and root's
+# repair, so then only those paths count that people do not edit, and the files that dpkg had left waiting.
+unnoted_changes() {
+  differences "$root$KEPT/seen" "$work/now" >"$work/different"
+  if [ -n "$left_database" ] && has_dpkg_run_since "$left_database"; then
+    matching "$BOOT_PATTERN|/(opt|var|etc/alternatives)/.*|/etc/ld\\.so\\.cache" <"$work/different"
+    sed -n 's/\.dpkg-new$//p' "$work/different"
+  else
+    cat "$work/different"
+  fi
+}
+
 note_changed_files() {
   database_checksum >"$work/checksum"
   list_single_files >"$work/now"
-  differences "$root$KEPT/seen" "$work/now" | sort -u - "$root$KEPT/changed" >"$work/changed"
+  unnoted_changes | sort -u - "$root$KEPT/changed" >"$work/changed"
   put_copy "$work/changed" "$root$KEPT/changed"
   put_copy "$work/now" "$root$KEPT/seen"
   put_copy "$work/checksum" "$root$KEPT/checksum"
@@ -133,7 +145,7 @@ note_changed_files() {
 # to $work/added-files and $work/added-folders. It writes nothing to the disk.
 plan_rollback() {
   list_single_files >"$work/now"
-  differences "$root$KEPT/seen" "$work/now" >"$work/later"
+  unnoted_changes >"$work/later"
   {
     cat "$root$KEPT/changed"
     # A switch of settings may have rebuilt the boot files from the new packages.

@@ -1,14 +1,6 @@
 /** What the guard of a system upgrade keeps, what it puts back, and where it cannot. */
 import { assertEquals, assertMatch } from "@std/assert";
-import {
-  badPackages,
-  KEPT,
-  OFFLINE,
-  STAYING,
-  test,
-  type TrialDevice,
-  UPGRADE_GUARD,
-} from "../../integration/apt/trial_device.ts";
+import { badPackages, KEPT, OFFLINE, STAYING, test, UPGRADE_GUARD } from "../../integration/apt/trial_device.ts";
 import { CONFIG } from "../../integration/apt/workspace.ts";
 
 test(
@@ -81,30 +73,24 @@ test("a rollback completes although the upgrade has brought the system's awk", a
   assertEquals(await device.fingerprint(), before);
 });
 
-/** Lets a task's dpkg fail, and then completes the upgrade and edits a file as root. */
-async function failAndRepair(device: TrialDevice): Promise<void> {
-  const { space } = device;
-  space.write({ "device/fails": "" });
-  await device.upgrade();
-  await device.startService();
-  space.remove("device/fails");
-  await space.dpkg("--configure", "network");
-  space.write({ "device/etc/site.conf": "edited" });
+for (const next of ["boot", "task"]) {
+  test(
+    `after root's repair of a failed dpkg, the next ${next} goes back, but spares root's edits`,
+    async (device, space) => {
+      const before = await device.fingerprint();
+      space.write({ "device/fails": "" });
+      await device.upgrade();
+      await device.startService();
+      space.remove("device/fails");
+      await space.dpkg("--configure", "network");
+      space.write({ "device/etc/site.conf": "edited", "device/boot/initrd.img-new": "" });
+      if (next === "task") await device.upgrade([await space.packPlain("later", {})]);
+      assertEquals(await device.settle(badPackages), ["new/edited", "old/edited"]);
+      space.write({ "device/etc/site.conf": "own" });
+      assertEquals(await device.fingerprint(), before);
+    },
+  );
 }
-
-test("once root has repaired a failed dpkg, the next boot undoes none of root's work", async (device) => {
-  await failAndRepair(device);
-  await device.boot(OFFLINE);
-  assertEquals([device.layers, device.record.obstacle, device.leftovers], ["new/edited", "GuardFailed", []]);
-});
-
-test("once root has repaired a failed dpkg, the next task goes back to the repaired system", async (device, space) => {
-  await failAndRepair(device);
-  const repaired = await device.fingerprint();
-  await device.upgrade([await space.packPlain("later", {})]);
-  await device.settle(() => OFFLINE);
-  assertEquals([await device.fingerprint(), device.record.verdict, device.leftovers], [repaired, "undecided", []]);
-});
 
 test("if the new system cannot mount /var, the old one completes the rollback", async (device, space) => {
   space.write({ "device/etc/fstab": "/dev/mapper/var /var ext4 defaults 0 2\n" });

@@ -105,20 +105,6 @@ Deno.test("the system from before a failed dpkg stays the rollback target, even 
   }
 });
 
-Deno.test("a rollback to a system that root has repaired does not report that system's versions as undone", async () => {
-  const device = await UpgradingDevice.create({ first: "2" });
-  await device.task("outage");
-  device.fault = "dpkg";
-  await device.upgrade();
-  device.guard.passWithoutBoot();
-  device.fault = undefined;
-  // The guard notices root's repair only when the next task begins, and then keeps the present system.
-  device.guard.kept = undefined;
-  device.offered["second"] = "2";
-  await device.task("fails");
-  assertEquals([device.packages, (await device.report())?.undone?.packages], ["first=2", ["second=2"]]);
-});
-
 Deno.test("a kept system never causes DiskFull", async () => {
   // The reserve is 256 MiB. The archive needs 50 more without a trial, and 100 beside the 30 of a kept system.
   const outcomes = [

@@ -61,17 +61,9 @@ export function afterRollback(versions: Versions, { brought, substitutes, isSusp
   const wasBrought = isAmong(brought);
   // apt never chooses a substitute by itself. If it counted as wanted, every task would see a change of apt's choice.
   const isSubstitute = isAmong(substitutes);
-  // After root's repair of a failed dpkg, the kept system can have versions that an earlier rollback has undone.
-  const undoneNames = new Set(brought.map(({ name }) => name));
-  const others = versions.filter((one) => !wasBrought(one))
-    .map((one) => undoneNames.has(one.name) ? { ...one, isInstalled: false } : one);
-  const latest = brought.map((one) => ({
-    ...one,
-    standing: standingOf(one),
-    isWanted: !isSubstitute(one),
-    isInstalled: false,
-  }));
-  return [...others, ...latest].slice(-UNDONE_VERSIONS_MAX);
+  const others = versions.filter((one) => !wasBrought(one));
+  const latest = brought.map((one) => ({ ...one, standing: standingOf(one), isWanted: !isSubstitute(one) }));
+  return [...others, ...latest].slice(-UNDONE_VERSIONS_MAX).map((one) => ({ ...one, isInstalled: false }));
 }
 
 /**
