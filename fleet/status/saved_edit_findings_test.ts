@@ -17,7 +17,8 @@ const WEB = deployment({ name: "web" });
 function report(agesMs: number[], { clockErrorMs = 0, receivedAtMs = FLEET_NOW_MS } = {}): Report {
   const ago = (ms: number) => instantAt(receivedAtMs + clockErrorMs - ms);
   const savedEdits = agesMs.map((ms) => ({ volume: "data", path: "/a", copy: "/1/a", savedAt: ago(ms) }));
-  return reportOf({ phase: "ready", since: ago(0), updatedAt: ago(0), savedEdits } as DeploymentStatus, receivedAtMs);
+  const status: Partial<DeploymentStatus> = { phase: "ready", since: ago(0), updatedAt: ago(0), containers: [] };
+  return reportOf({ ...status, savedEdits } as DeploymentStatus, receivedAtMs);
 }
 
 async function findingOf(reports: Report[], laterMs = 0) {
