@@ -21,7 +21,9 @@ CHECK_SECONDS_MAX=60
 INSPECT_SECONDS=10
 
 container=$1
-podman_folder=$XDG_RUNTIME_DIR/containers/overlay-containers/$container
+# The folder is named after the storage driver, which is vfs on a Debian 12 without a storage.conf.
+set -- "$XDG_RUNTIME_DIR"/containers/*-containers/"$container"
+podman_folder=$1
 health_log=$podman_folder/healthcheck.log
 crun_root=$XDG_RUNTIME_DIR/crun
 oci_config=$crun_root/$container/config.json
@@ -113,7 +115,7 @@ record_times() {
   mv -f "$state/log" "$health_log"
 }
 
-# Another runtime or storage driver keeps its files elsewhere.
+# Another runtime keeps its files elsewhere.
 for file in "$health_log" "$oci_config" "$podman_folder/userdata/conmon.pid"; do [ -s "$file" ] || leave_to_podman; done
 IFS=. read -r uptime_seconds _ </proc/uptime
 if is_before suspended-until; then leave_to_podman; fi

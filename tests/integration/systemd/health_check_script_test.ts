@@ -4,7 +4,8 @@ import { spawnSync } from "node:child_process";
 import { dirname } from "node:path";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 
-const FOLDER = "containers/overlay-containers/id";
+/** Debian 12 uses the driver vfs by default, and the lab's devices use overlay. */
+const FOLDER = "containers/vfs-containers/id";
 const LOG = `${FOLDER}/healthcheck.log`;
 const STATE = `${FOLDER}/userdata/harmony-fleet`;
 const CONFIG = "crun/id/config.json";
