@@ -131,7 +131,12 @@ async function inspect(engine: FakeEngine, nameOrId: string, logFileOf: LogFileO
     Mounts: volumes.map(({ name, target }) => ({ Name: name, Destination: target })),
     NetworkSettings: { Networks: joined && { [joined.name]: { IPAddress: engine.addresses.leaseOf(id) ?? "" } } },
     RestartCount: restarts,
-    State: { Status: state, ExitCode: exitCode, StartedAt: new Date(startedAtS * 1_000).toISOString() },
+    State: {
+      Status: state,
+      ExitCode: exitCode,
+      StartedAt: new Date(startedAtS * 1_000).toISOString(),
+      ...state === "running" && { Pid: Deno.pid, ConmonPid: Deno.pid },
+    },
     HostConfig: { RestartPolicy: { Name: "" }, LogConfig: { Type: "k8s-file", Path: logFile } },
   });
 }

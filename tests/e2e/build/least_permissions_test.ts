@@ -101,8 +101,9 @@ async function looksForPodman(fixture: ProcessDevice): Promise<string | null> {
   return looked() ? null : agent.output;
 }
 
-/** Starts an agent and says why it does not run a container of an image that it must pull; null when it does. */
+/** Starts an agent and says why it does not pull, run and check a container; null when it does. */
 async function pullsImage(fixture: ProcessDevice): Promise<string | null> {
+  await Deno.remove(`${fixture.root}/var/lib/harmony-fleet/agent/workloads.json`).catch(() => {});
   const engine = new FakeEngine();
   engine.registry.set(IMAGE, "image");
   // The agent checks the process of every running container that Podman lists.
@@ -110,12 +111,19 @@ async function pullsImage(fixture: ProcessDevice): Promise<string | null> {
   const socket = `${fixture.root}/${crypto.randomUUID().slice(0, 8)}.sock`;
   await using _podman = serveEngine(engine, socket);
   await fixture.configure({ podman: { enabled: true, socket } });
-  await new DesiredStateWriter(fixture.operator).write([entryDocument(1, [containerOf("app")])]);
-  const agent = fixture.start();
-  const ended = () => agent.code !== undefined || /container changed|cannot change the container/.test(agent.output);
-  await waitUntil("the container", ended, 60_000);
-  await agent.stop();
-  return agent.output.includes("cannot change the container") || engine.all.length === 1 ? agent.output : null;
+  const volumes = [{ type: "bind" as const, source: "/usr/share", target: "/share" }];
+  const entries = [entryDocument(1, [containerOf("app", { volumes })]), entryDocument(2, [containerOf("app")])];
+  const writer = new DesiredStateWriter(fixture.operator);
+  // The second agent checks the first container's mounts before it starts another.
+  for (const count of [1, 2]) {
+    await writer.write(entries.slice(0, count));
+    const agent = fixture.start();
+    const changed = new RegExp(`container changed.*"web-${count}"|cannot change the container`);
+    await waitUntil("the container", () => agent.code !== undefined || changed.test(agent.output), 60_000);
+    await agent.stop();
+    if (/cannot (change the|check a) container/.test(agent.output) || engine.all.length <= count) return agent.output;
+  }
+  return null;
 }
 
 /** Starts an agent and says why it does not answer a reboot task for an earlier boot; null when it does. */
@@ -185,7 +193,7 @@ Deno.test("fleet-agent needs each of its permissions to become ready and report"
       [runWith({ nats: { servers: [tls.url] }, bounds }, trustsSystem)],
       [runWith({ podman: { enabled: true } }, looksForPodman), /uid|HOME/],
       [runWith({}, answersReboot), /osUptime/],
-      [runWith({}, pullsImage), /sync|systemctl|getPriority/],
+      [runWith({}, pullsImage), /sync|systemctl|findmnt|getPriority/],
     ]);
     assert(remote.proxy.asked.length > 0);
   }));
