@@ -6,6 +6,7 @@ import { isStable } from "../../../contracts/rollouts/rollout_record.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
 import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/server.ts";
+import { readDeploymentRollouts } from "../../../fleet/access/read_buckets.ts";
 import { releaseProgress } from "../../../fleet/releases/kind.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
 import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
@@ -14,6 +15,7 @@ import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { STEADY_WATCH } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { browserTest, sees } from "./browser.ts";
 import { MARKUP, personalDashboard } from "./built_dashboards.ts";
 
@@ -157,6 +159,11 @@ browserTest("one's own dashboard", async (page, t) => {
     for (const generation of [2, 3]) {
       await deploy(generation);
       await world.untilDeployment("menu", { ready: 2, observedGeneration: generation });
+      // The dialog reads the history once, and the operator writes that later than the status.
+      await waitUntil(`the history of generation ${generation}`, async () => {
+        const { found } = await readDeploymentRollouts(world.bus, "menu");
+        return found.some((record) => record.generation === generation && record.current === 2);
+      }, 60_000);
     }
     await open("/deployments/menu");
     await ask("Undo");
