@@ -17,7 +17,7 @@ const FOLDERS = [".", "base", "part", "part/inner"];
 const TEXTS = ["plain", "$V", "${W:-none}", "${V:+set}-$$V", "a b=c", "", "${COMPOSE_PROJECT_NAME}"];
 const KEYED_ITEMS_REGEXP = /^(?:environment|labels|sysctls|volumes|devices|secrets|configs): [^!]/;
 const DECLARATIONS = `volumes: {data: null, kept: {name: kept-here}}
-secrets: {key: {file: ./file.conf}, token: {file: ./file.conf}}
+secrets: {key: {file: ./secret.txt}, token: {file: ./secret.txt}}
 configs: {motd: {content: "hello $V"}, site: {file: ./file.conf}}`;
 
 export function generateProject(seed: number): GeneratedProject {
@@ -38,6 +38,7 @@ class Generator {
       files[`${folder}/one.env`] = `A=one${index}\nE=\${B:-no}-\${W:-no}\n`;
       files[`${folder}/two.env`] = `A=two${index}\nF=\${E:-no}\n`;
       files[`${folder}/file.conf`] = `file of ${folder}`;
+      files[`${folder}/secret.txt`] = `secret of ${folder}`;
       files[`${folder}/conf/a`] = `folder of ${folder}`;
     }
     const common = (service: string) => `{file: base/common.yaml, service: ${service}}`;
