@@ -47,6 +47,15 @@ links_to_packages() {
     }' "$root"
 }
 
+# Reads paths, and prints "CHECKSUM SIZE .PATH" for the regular files, except the large ones. An edit in place can keep
+# a file's size, time and inode. xargs exits with 123 if a file has vanished meanwhile.
+checksums_of_files() (
+  cd -- "$root/"
+  # shellcheck disable=SC2016 # Perl's variables
+  not_matching "$LINKED_PATTERN" | perl -nle 'print ".$_" if lstat(".$_") && -f _' |
+    xargs -r -d '\n' cksum -- 2>/dev/null || [ $? = 123 ]
+)
+
 # Prints the present listing. Each step must fail visibly, because a rollback deletes what the first listing lacks.
 list_single_files() {
   : >"$work/found"
@@ -58,18 +67,21 @@ list_single_files() {
   lines_in "$root$KEPT/links" >>"$work/found"
   sed -Ei "s,/\$,,; \\,^($STAYING)(/|\$),d" "$work/found"
   sort -u -o "$work/found" "$work/found"
+  checksums_of_files <"$work/found" >"$work/checksums"
   # dpkg follows a link that root has put in place of a package's folder. Such a link is not the package's.
   # shellcheck disable=SC2016 # Perl's variables
   perl -e 'chomp(my @paths = <STDIN>);
+    open(my $checksums, "<", $ARGV[1]) or die "cannot read the checksums: $!\n";
+    my %checksum_of = map { /^(\d+) \d+ \.(.*)/ ? ($2, $1) : () } <$checksums>;
     my %is_parent = map { (s,/[^/]*$,,r, 1) } @paths;
     for my $path (@paths) {
       my (undef, $inode, $mode, undef, $user, $group, undef, $size, undef, $time) = lstat("$ARGV[0]$path") or next;
       my $rights = sprintf("%05o %d:%d", $mode & 07777, $user, $group);
       if (-d _) { print "$path\tfolder $rights\n" }
-      elsif (-f _) { print "$path\tfile $rights $size $time $inode\n" }
+      elsif (-f _) { print "$path\tfile $rights $size $time $inode ", $checksum_of{$path} // "-", "\n" }
       elsif (-l _ && !$is_parent{$path}) { print "$path\tlink $rights 0 ", unpack("H*", readlink("$ARGV[0]$path")), "\n" }
     }
-    close(STDOUT) or die "cannot write the list of files: $!\n"' "$root" <"$work/found"
+    close(STDOUT) or die "cannot write the list of files: $!\n"' "$root" "$work/checksums" <"$work/found"
 }
 
 # files_in LISTING, and folders_in LISTING: print paths. A link counts as a file.

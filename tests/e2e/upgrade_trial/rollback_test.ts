@@ -16,6 +16,20 @@ test(
   },
 );
 
+test("a rollback undoes an edit in place that keeps the file's size and time", async (device, space) => {
+  const path = "etc/a  back\\slash";
+  const write = (text: string) => `printf ${text} >'${path}'; touch -d @0 '${path}'`;
+  space.write({ "new/DEBIAN/postinst": `#!/bin/sh -e\ncd "$DPKG_ROOT"; ${write("new")}\n` });
+  // Reading the pipe would block the guard.
+  await device.sh(
+    `chmod 755 new/DEBIAN/postinst; dpkg-deb -Znone --build new; cd device; mkfifo etc/pipe; ${write("old")}`,
+  );
+  await device.upgrade();
+  assertEquals(space.read(`device/${path}`), "new");
+  await device.settle(badPackages);
+  assertEquals(space.read(`device/${path}`), "old");
+});
+
 test("a rollback leaves alone what others edit before and after dpkg", async (device, space) => {
   await device.keep();
   await space.dpkg("--install", await space.packPlain("dependency", {}));
