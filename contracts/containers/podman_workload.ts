@@ -82,7 +82,7 @@ const environmentValue = text({
   pattern: /^[^\u0000]*$/,
 });
 
-const volumeName = text({
+export const volumeName: Decoder<string> = text({
   what: "a volume name (letters, digits and . _ -)",
   maxChars: VOLUME_PATH_MAX_CHARS,
   pattern: /^[A-Za-z0-9][A-Za-z0-9_.-]*$/,

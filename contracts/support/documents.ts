@@ -21,10 +21,13 @@ import { described } from "../core/schema.ts";
 import { containerName, containerUser } from "../containers/podman_workload.ts";
 import { FRAME_BODY_MAX_BYTES } from "./frames.ts";
 import { tcpPort } from "./permissions.ts";
+import { volumeRequest } from "./volume_transfers.ts";
 
 export const SUPPORT_SCHEMA = 1;
 /** The schema of a request with `exec.user`. An older agent must refuse it, because it would ignore the user. */
 export const SUPPORT_USER_SCHEMA = 2;
+/** The schema of a request with `volumes`. An older agent must refuse it, because its dry run would say yes. */
+export const SUPPORT_VOLUMES_SCHEMA = 3;
 
 /** The body of a `resize` message. */
 export const terminalSize = object({
@@ -49,10 +52,11 @@ export type ExecRequest = Decoded<typeof execRequest>;
 
 /** The body of the `open` message, which is the client's first. */
 export const supportRequest = object({
-  schema: integer(1, SUPPORT_USER_SCHEMA),
+  schema: integer(1, SUPPORT_VOLUMES_SCHEMA),
   exec: described("The command to run.", optional(execRequest)),
   port: described("The port to connect to, if there is no command.", optional(tcpPort)),
-  dryRun: described("Whether the device only checks its permissions, and answers with 'end'.", optional(flag)),
+  volumes: described("The export or import to make. It needs schema 3.", optional(volumeRequest)),
+  dryRun: described("Whether the device only checks the request, and answers with 'end'.", optional(flag)),
 });
 export type SupportRequest = Decoded<typeof supportRequest>;
 

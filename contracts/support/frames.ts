@@ -1,6 +1,8 @@
 /**
- * The frames of a support stream, which carries one command or one forwarded TCP connection. Each frame is one NATS
- * message. Offsets in a stream count the {@link messageCost} of all earlier messages in the same direction.
+ * The frames of a support stream, which carries one command, one forwarded TCP connection or one transfer of volumes.
+ * Each frame is one NATS message.
+ *
+ * Offsets in a stream count the {@link messageCost} of all earlier messages in the same direction.
  *
  * @module
  */
@@ -19,7 +21,7 @@ const OVERHEAD_BYTES = 200;
 const HEADER_BYTES = 33;
 
 const CONTROL_KINDS = ["ack", "ping", "close"] as const;
-const MESSAGE_KINDS = ["open", "data", "stderr", "resize", "end", "exit"] as const;
+const MESSAGE_KINDS = ["open", "data", "stderr", "resize", "end", "exit", "report"] as const;
 /** A frame's first byte is its kind's index in this list, so new kinds go at the end. */
 const KINDS = [...CONTROL_KINDS, ...MESSAGE_KINDS];
 

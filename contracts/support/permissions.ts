@@ -1,5 +1,5 @@
 /**
- * What root on a device allows `fleetctl exec` and `fleetctl port-forward` to do.
+ * What root on a device allows `fleetctl exec`, `port-forward` and `volume` to do.
  *
  * @module
  */
@@ -20,11 +20,12 @@ export type SupportPermissions = Decoded<typeof supportPermissions>;
 /** Says why the permissions forbid a request, and what to do about it. Returns null if they allow it. */
 export function supportRefusal(
   allowed: SupportPermissions,
-  { exec, port }: { readonly exec?: unknown; readonly port?: number },
+  { exec, port, volumes }: { readonly exec?: unknown; readonly port?: number; readonly volumes?: unknown },
 ): string | null {
   if (allowed.problem !== undefined) return `root on the device must correct ${allowed.problem}`;
   const advice = "the device does not allow it; use a settings package or, as root on the device, run: install.sh";
-  if (exec !== undefined && !allowed.exec) return `${advice} --allow-exec`;
+  // A command in a container can read and overwrite its volumes, so one grant covers both.
+  if ((exec ?? volumes) !== undefined && !allowed.exec) return `${advice} --allow-exec`;
   if (port !== undefined && !allowed.ports.includes(port)) return `${advice} --allow-port ${port}`;
   return null;
 }

@@ -85,7 +85,7 @@ export class Stream implements Disposable {
   }
 
   /** Queues a message with a JSON document, or without a body. */
-  post(kind: "open" | "resize" | "end" | "exit", document?: unknown): void {
+  post(kind: "open" | "resize" | "report" | "end" | "exit", document?: unknown): void {
     this.#machine.write({ kind, body: document === undefined ? new Uint8Array() : encodeBody(document) });
     this.#flush();
   }
