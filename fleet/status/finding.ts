@@ -162,7 +162,10 @@ export const REASONS_SHOWN_MAX = 3;
 /** Describes what the failed devices have in common, and lists the most frequent reasons for their failures. */
 export function failureLines(tally: Tally | undefined, fallback: string | undefined): string[] {
   if (!tally?.failed.size) return fallback === undefined ? [] : [fallback];
-  const lines = tally.reasons().slice(0, REASONS_SHOWN_MAX).map(({ deviceId, devices, error, reason }) => {
+  const lines = tally.reasons().slice(0, REASONS_SHOWN_MAX).map((failure) => {
+    const { deviceId, devices, reason } = failure;
+    // A failed pull names its cause last, after a long image name, so the shortened error would lack that cause.
+    const error = reason === "ImageUnavailable" ? tally.exampleOf(failure)?.error : failure.error;
     const where = devices === 1 ? deviceId : `${devices} devices, such as ${deviceId}`;
     // A task run's error message already starts with the reason. Strip that, so that the reason is not printed twice.
     const cause = error?.startsWith(`${reason}: `) ? error.slice(reason.length + 2) : error;

@@ -134,6 +134,16 @@ Deno.test("status names the command that shows what a failed container printed",
   assertEquals(findings[0]?.why.at(-1), "See what it printed: fleetctl logs d0 web/app");
 });
 
+Deno.test("status gives the error of a failed pull in full, because the cause and the cure come last", async () => {
+  const error = `app: Cannot pull registry.example/shop/app@sha256:${"a".repeat(64)}: ` +
+    "/app/node_modules/buffer-equal-constant-time/package.json has the owner 718322462:454177323, which is outside " +
+    "Podman's user IDs; waiting does not help, so chown the file";
+  for (const status of [FAILED, { ...FAILED, rollout: heldRollout("CanaryFailed") }]) {
+    const { findings } = await reportOn(status, "ImageUnavailable", error);
+    assertStringIncludes(findings.flatMap(({ why }) => why).join("\n"), error);
+  }
+});
+
 Deno.test("a deployment is under way while devices wait for it", async () => {
   const { underWay } = await reportOn({ ...READY, ready: 1, pending: 2 });
   assertEquals(underWay.map(({ subject, succeeded, targets }) => [subject, succeeded, targets]), [[
