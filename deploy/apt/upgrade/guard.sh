@@ -135,6 +135,7 @@ drop() {
 # The disk may be full.
 export TMPDIR="${TMPDIR:-/run}"
 make_work_folder
+hide_listings
 use_system_layer
 
 case ${1:-}:$# in

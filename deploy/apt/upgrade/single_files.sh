@@ -56,6 +56,12 @@ checksums_of_files() (
     xargs -r -d '\n' cksum -- 2>/dev/null || [ $? = 123 ]
 )
 
+# Other users may enter $work, and could guess a short password from the checksum of its file.
+hide_listings() (
+  umask 077
+  for listing in checksums before now; do : >"$work/$listing"; done
+)
+
 # Prints the present listing. Each step must fail visibly, because a rollback deletes what the first listing lacks.
 list_single_files() {
   : >"$work/found"

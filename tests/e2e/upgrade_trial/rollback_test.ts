@@ -30,6 +30,20 @@ test("a rollback undoes an edit in place that keeps the file's size and time", a
   assertEquals(space.read(`device/${path}`), "old");
 });
 
+test("the guard shows the checksum of a secret to no other user", async (device, space) => {
+  space.write({ "device/etc/password": "1234" });
+  const [checksum] = (await device.sh("cksum device/etc/password")).split(" ");
+  // The guard deletes its temporary files when it exits, so each of its syncs looks at them.
+  space.remove("bin/sync");
+  space.write({
+    "bin/sync": `#!/bin/sh\ngrep -rlwZ ${checksum} "$TMPDIR" | xargs -0 -r stat -c %a >>"$WORKSPACE/modes"\n`,
+  });
+  await device.sh("chmod +x bin/sync");
+  await device.upgrade();
+  await device.settle(badPackages);
+  assertEquals(new Set(space.read("modes").trim().split("\n")), new Set(["600"]));
+});
+
 test("a rollback leaves alone what others edit before and after dpkg", async (device, space) => {
   await device.keep();
   await space.dpkg("--install", await space.packPlain("dependency", {}));
