@@ -37,6 +37,7 @@ import { addStatus } from "./commands/status.ts";
 import { addTask } from "./commands/tasks/task.ts";
 import { addToken } from "./commands/devices/token.ts";
 import { addVersion } from "./commands/program/version.ts";
+import { addVolume } from "./commands/devices/volume.ts";
 import { addWait } from "./commands/resources/wait.ts";
 import { addWatch } from "./commands/resources/watch.ts";
 import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
@@ -60,7 +61,7 @@ const COMMANDS = {
     addWait,
   ],
   "Change resources:": [addApply, addLabel, addRestart, addDelete],
-  "Reach into a device:": [addExec, addPortForward],
+  "Reach into a device:": [addExec, addPortForward, addVolume],
   "Work with one kind:": [addDevice, addRelease, addDeployment, addSecret, addTask, addSchedule],
   "Set up and maintain:": [addArtifact, addImage, addNats, addToken, addExport, addImport],
   "Other commands:": [addDemo, addExplain, addCompletion, addVersion],

@@ -125,13 +125,13 @@ export class CommandRunner {
   }
 
   /** Runs a command with a plain NATS connection. This works even if the fleet's buckets do not exist yet. */
-  runOnServer(command: (core: BusCore, settings: ConnectionSettings) => Promise<void>): Promise<void> {
+  runOnServer<T>(command: (core: BusCore, settings: ConnectionSettings) => Promise<T>): Promise<T> {
     return this.runInterruptibly(async () => {
       this.settings = await this.world.resolveConnection(this.flags());
       const bus = await openBus(this.settings);
       try {
         if (bus.loginInClear) await note(this.world.terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
-        await command(bus.core, this.settings);
+        return await command(bus.core, this.settings);
       } finally {
         await this.#flushHistory();
         await bus.close();

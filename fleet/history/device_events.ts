@@ -21,8 +21,8 @@ import { sameJson } from "../resources/same_json.ts";
 import { fitsHistory } from "./changes.ts";
 import { authorText, LISTED_MAX } from "./restarts.ts";
 
-/** The actions of `fleetctl exec` and `port-forward`. */
-const SESSION_ACTIONS = ["Exec", "PortForward"];
+/** The actions of `fleetctl exec`, `port-forward` and `volume export`, which people and scripts repeat often. */
+const SESSION_ACTIONS = ["Exec", "PortForward", "VolumeExport"];
 
 /** The parts of a device that people change. */
 export type DeviceSettings = Pick<Device, "metadata" | "spec">;
@@ -121,8 +121,9 @@ export function entriesOf(deviceId: string, records: readonly DeviceRecord[]): D
 type HistoryRow = [DeviceHistoryEntry, ...DeviceHistoryEntry[]];
 
 /**
- * Gives one row to each person's repeated commands, and one to their forwarded ports, which would otherwise push all
- * changes out of sight. No row reaches across a change, so the rows still show who was there before and after it.
+ * Gives one row to each person's repeated commands, one to their forwarded ports and one to their exports, which would
+ * otherwise push all changes out of sight. No row reaches across a change, so the rows still show who was there before
+ * and after it.
  */
 function historyRows(entries: readonly DeviceHistoryEntry[]): HistoryRow[] {
   const rows: HistoryRow[] = [];

@@ -1,5 +1,5 @@
 /**
- * Opens support streams to a device, for `exec` and `port-forward`.
+ * Opens support streams to a device, for `exec`, `port-forward` and `volume`.
  *
  * @module
  */
@@ -9,6 +9,7 @@ import {
   type StreamEnding,
   SUPPORT_SCHEMA,
   SUPPORT_USER_SCHEMA,
+  SUPPORT_VOLUMES_SCHEMA,
   type SupportRequest,
 } from "../../contracts/support/documents.ts";
 import { decodeFrame } from "../../contracts/support/frames.ts";
@@ -42,6 +43,13 @@ interface SupportClientOptions {
   readonly timeoutMs: number;
 }
 
+/** Returns the schema of a request, and names the feature that an agent without that schema lacks. */
+function needsOf({ exec, volumes }: Target): { readonly schema: number; readonly feature?: string } {
+  if (volumes !== undefined) return { schema: SUPPORT_VOLUMES_SCHEMA, feature: "'fleetctl volume'" };
+  if (exec?.user !== undefined) return { schema: SUPPORT_USER_SCHEMA, feature: "--user" };
+  return { schema: SUPPORT_SCHEMA };
+}
+
 export class SupportClient {
   readonly #core: BusCore;
   readonly #options: SupportClientOptions;
@@ -61,37 +69,41 @@ export class SupportClient {
       throw this.#requests.error("E_SUPPORT", `its agent ${agentVersion} is too old for that; upgrade it`);
     }
     await this.#requests.requireReachable("E_SUPPORT", "check its power and network, and try again");
-    const hasUser = target.exec?.user !== undefined;
-    if (!hasUser && supportRefusal(support, target) === null) return;
-    // Ask the device itself, because root may have allowed the request since the device's last report. A dry run ends as
-    // `Failed` only if the agent cannot decode it.
-    await this.withStream({ ...target, dryRun: true }, (stream) =>
+    const { feature, schema } = needsOf(target);
+    if (feature === undefined && supportRefusal(support, target) === null) return;
+    // Ask the device itself, because root may have allowed the request since the device's last report. A dry run without
+    // `volumes` ends as `Failed` only if the agent cannot decode it.
+    const { volumes: _, ...probe } = target;
+    await this.#run({ schema, ...probe, dryRun: true }, (stream) =>
       stream.read().catch((error) => {
-        const isTooOld = hasUser && error instanceof StreamEnded && error.reason === "Failed";
+        const isTooOld = feature !== undefined && error instanceof StreamEnded && error.reason === "Failed";
         if (!isTooOld) throw error;
-        throw this.#requests.error("E_SUPPORT", `its agent ${agentVersion} is too old for --user; upgrade it`);
+        throw this.#requests.error("E_SUPPORT", `its agent ${agentVersion} is too old for ${feature}; upgrade it`);
       }));
   }
 
   /** Opens a stream, and closes it after `work`. @throws {FleetError} if the device refuses, or the stream is cut */
-  async withStream<T>(target: Target, work: (stream: Stream) => Promise<T>): Promise<T> {
-    const { down, up } = streamRoutes(this.#options.deviceId, await this.#requestStream());
-    const routes = { incoming: up, outgoing: down };
-    using stream = new Stream((listener) => openChannel(this.#core, routes, listener), systemClock);
-    using _ = onAbort(this.#closing.signal, () => stream[Symbol.dispose]());
-    const schema = target.exec?.user === undefined ? SUPPORT_SCHEMA : SUPPORT_USER_SCHEMA;
-    stream.post("open", { schema, ...target });
-    try {
-      return await work(stream);
-    } catch (error) {
-      throw error instanceof StreamEnded ? this.#explain(error) : error;
-    }
+  withStream<T>(target: Target, work: (stream: Stream) => Promise<T>): Promise<T> {
+    return this.#run({ schema: needsOf(target).schema, ...target }, work);
   }
 
   /** Closes all streams, so that the device need not wait for their silence. */
   async close(): Promise<void> {
     this.#closing.abort();
     await this.#core.flush(FLUSH_MS).catch(() => {});
+  }
+
+  async #run<T>(request: SupportRequest, work: (stream: Stream) => Promise<T>): Promise<T> {
+    const { down, up } = streamRoutes(this.#options.deviceId, await this.#requestStream());
+    const routes = { incoming: up, outgoing: down };
+    using stream = new Stream((listener) => openChannel(this.#core, routes, listener), systemClock);
+    using _ = onAbort(this.#closing.signal, () => stream[Symbol.dispose]());
+    stream.post("open", request);
+    try {
+      return await work(stream);
+    } catch (error) {
+      throw error instanceof StreamEnded ? this.#explain(error) : error;
+    }
   }
 
   /** Asks the device to open its end of a stream, and returns the stream's token. */

@@ -12,10 +12,10 @@ import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
 import { DELTA_PATH_MAX_BYTES, isDeltaPath } from "../../lib/oci/delta/format.ts";
 import { ContentSketch } from "./content_sketch.ts";
 
-const BLOCK_BYTES = 512;
+export const BLOCK_BYTES = 512;
 const READ_BYTES = 1_024 * 1_024;
 /** The type flags of tar entries. */
-const TYPE = { file: "0", folder: "5", longName: "L", longLink: "K", pax: "x" } as const;
+export const TYPE = { file: "0", folder: "5", longName: "L", longLink: "K", pax: "x" } as const;
 const PERMISSION = { read: 4, search: 1 } as const;
 
 /** A range of an archive's bytes. */
@@ -124,7 +124,8 @@ function textOf(field: Buffer): string {
   return field.toString("utf8", 0, end < 0 ? field.length : end);
 }
 
-function parseHeader(header: Buffer, offset: number): Entry {
+/** Reads the header at `offset` of an archive. The entry's name is its prefix, a slash and the rest. */
+export function parseHeader(header: Buffer, offset: number): Entry {
   const field = (start: number, length: number) => textOf(header.subarray(start, start + length));
   // GNU archives have another magic, and keep times where ustar has the name's prefix.
   const prefix = field(257, 6) === "ustar" ? field(345, 155) : "";

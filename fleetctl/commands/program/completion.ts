@@ -70,6 +70,9 @@ function quietListing(runner: CommandRunner): ListResources {
 const FILES = ":files";
 type Candidates = readonly string[] | typeof FILES;
 
+/** The arguments whose name says which kind of resource they take. */
+const ARGUMENT_KINDS: Readonly<Record<string, ResourceKind>> = { device: "Device", deployment: "FleetDeployment" };
+
 type ListResources = (kind: ResourceKind) => Promise<readonly ResourceOf[ResourceKind][]>;
 
 interface Position {
@@ -190,7 +193,8 @@ async function operandValues(at: Position, typed: string, list: ListResources): 
   if (argument.name().startsWith("kind") && word === undefined) {
     return RESOURCE_KINDS.map((kind) => `${KINDS[kind].plural}\t${KINDS[kind].summary}`);
   }
-  const kind = argument.name() === "device" ? "Device" : word === undefined ? kindAt(at) : findKind(word);
+  const kindOnLine = word === undefined ? kindAt(at) : findKind(word);
+  const kind = ARGUMENT_KINDS[argument.name()] ?? kindOnLine;
   const resources = kind === undefined ? [] : await list(kind);
   const names = resources.map(({ metadata }) => prefix + metadata.name).filter((name) => !operands.includes(name));
   const hasName = operands.length > (word === undefined ? 1 : 0);

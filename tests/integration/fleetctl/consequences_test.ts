@@ -27,6 +27,7 @@ import { bytesOf } from "../../../testing/bytes.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { sampleArchive, ScriptedVolumeDevice } from "../../../testing/fleetctl/scripted_volume_device.ts";
 import { deployment, release } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
@@ -67,6 +68,11 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   // These two change no resource, and fleetctl cannot know what a person does through them.
   "exec": "reads",
   "port-forward": "reads",
+  "volume export": { harmless: async (shop) => `d1 web -o ${await shop.volumeDevice()}` },
+  "volume import": [
+    { args: async (shop) => `d1 -f ${await shop.volumeDevice()}`, says: /replace the content of data/ },
+    { args: (shop) => shop.volumeDevice().then(() => "d1 --undo"), says: /bring back the content of data/ },
+  ],
   "watch": "reads",
   "wait": "reads",
   "apply": [
@@ -262,6 +268,15 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
       });
       await bus.flush(30_000);
       return "d2";
+    },
+    /** Lets `d1` answer `fleetctl volume`, and returns the path of an archive. */
+    async volumeDevice() {
+      const device = hosts.use(await ScriptedVolumeDevice.start(bus, "d1"));
+      const previous = { deployment: "web", volumes: ["data"], displacedAt: new Date().toISOString() };
+      device.plan = { ...device.plan, previous };
+      device.archive = await sampleArchive();
+      await Deno.writeFile(`${dir}/web.tgz`, device.archive);
+      return `${dir}/web.tgz`;
     },
     async retiredDevice() {
       await run("device retire d1");

@@ -41,7 +41,7 @@ const VERSIONS = ["1.5.0", "1.6.0"];
 
 /** These run until they are stopped, or need a device, operator, cluster or Zitadel. Only their words are checked. */
 const NOT_RUN =
-  /^(?:demo|dashboard|exec|port-forward|watch|wait|task watch|schedule run-now)\b| (?:-w|--wait|--follow|--namespace|--zitadel-token-file)\b|…/;
+  /^(?:demo|dashboard|exec|port-forward|volume|watch|wait|task watch|schedule run-now)\b| (?:-w|--wait|--follow|--namespace|--zitadel-token-file)\b|…/;
 
 /** Examples that may be refused, each with what the refusal must say. */
 const REFUSALS: readonly (readonly [example: RegExp, says: RegExp, when: "again" | "always"])[] = [

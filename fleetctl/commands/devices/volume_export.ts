@@ -1,0 +1,169 @@
+/**
+ * `fleetctl volume export`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { volumeName } from "../../../contracts/containers/podman_workload.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import type { ExportRequest, VolumePlan } from "../../../contracts/support/volume_transfers.ts";
+import { age, byteSize, duration } from "../../../fleet/display/format.ts";
+import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
+import type { Stream } from "../../../lib/bus/stream/stream.ts";
+import type { WritableFile } from "../../../lib/durable/file_system.ts";
+import { printable } from "../../../lib/printable.ts";
+import { collect, decodeArgument, parseResourceName } from "../../arguments.ts";
+import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
+import { note, type ProgressReporter, say, type Terminal } from "../../render/terminal.ts";
+import { type CommandRunner, requireActiveStore } from "../../runner.ts";
+import { checkTarget, writeArchive } from "../../volumes/archive_file.ts";
+import { exportEffect, exportRequest, leftOutOf, type Manifest } from "../../volumes/export_plan.ts";
+import { inspectArchive } from "../../volumes/inspect_archive.ts";
+import { bytesOfTotal, withTerminalProgress } from "../../volumes/progress.ts";
+import { readSoakLeftMs } from "../../volumes/soak.ts";
+import { readData, readPlan, readUntil, requestPlan } from "../../volumes/transfer.ts";
+import { type SupportConnection, withSupportConnection } from "./support_session.ts";
+
+const HELP = `
+The device stops the deployment, copies its named volumes to its own disk, starts the deployment again, and
+only then sends the copy. Root on the device must first allow this, with 'install.sh --allow-exec'.
+The file is a gzipped tar, and appears only when it is complete. Bind mounts are left out.
+
+Examples:
+  fleetctl volume export device-1 web -o web.tgz                all named volumes of the deployment
+  fleetctl volume export device-1 web --volume data -o data.tgz  one of them`;
+
+interface ExportFlags extends ChangeOptions {
+  readonly output: string;
+  readonly volume?: readonly string[];
+}
+
+interface ExportOptions extends ExportFlags {
+  readonly deviceId: string;
+  readonly deployment: string;
+  /** The action, for error messages. Completes "Cannot …". */
+  readonly what: string;
+}
+
+interface Exported {
+  readonly plan: VolumePlan;
+  readonly sizeBytes: number;
+  readonly stoppedMs: number | undefined;
+}
+
+export function addVolumeExport(volume: Command, runner: CommandRunner): void {
+  const command = volume.command("export").description("copy a deployment's volumes from one device into a file")
+    .argument("<device>", "device name", (name) => parseResourceName(volume, "Device", name))
+    .argument("<deployment>", "deployment name", (name) => parseResourceName(volume, "FleetDeployment", name))
+    .requiredOption("-o, --output <file>", "the archive to write; required")
+    .option("--volume <name>", "export only this volume; repeatable", collect);
+  addChangeOptions(command).addHelpText("after", HELP).action(
+    (deviceId: string, deployment: string, flags: ExportFlags) => {
+      for (const name of flags.volume ?? []) decodeArgument(command, () => volumeName(name, "--volume"));
+      if (["", "-"].includes(flags.output)) command.error("--output must name a file");
+      const what = `export the volumes of ${deployment} from ${deviceId}`;
+      return exportCommand({ ...flags, deviceId, deployment, what }, runner);
+    },
+  );
+}
+
+async function exportCommand(options: ExportOptions, runner: CommandRunner): Promise<void> {
+  const { terminal } = runner.world;
+  const { exists } = await checkTarget(options.output);
+  if (options.dryRun) {
+    return await withSupportConnection(runner, options, async (connection) => {
+      await reviewExport({ ...options, exists }, connection, runner);
+    });
+  }
+  // The file is opened outside the connection, so that it is also removed when an interrupt abandons the transfer.
+  const exported = await writeArchive(
+    options.output,
+    (file) =>
+      withSupportConnection(runner, options, async (connection) => {
+        const request = await reviewExport({ ...options, exists }, connection, runner);
+        const detail = request.only === undefined
+          ? request.deployment
+          : `${request.deployment}: ${request.only.join(", ")}`;
+        await connection.record({ action: "VolumeExport", detail: bounded(detail) });
+        return await withTerminalProgress(
+          terminal,
+          "exporting",
+          (report) =>
+            connection.client.withStream(
+              { volumes: { export: request } },
+              (stream) => receive(stream, file, options.deviceId, report),
+            ),
+        );
+      }),
+  );
+  await printResult(exported, options, terminal);
+}
+
+/** Checks that the export can be made, says what it leaves out, and asks for confirmation. Returns the request. */
+async function reviewExport(
+  options: ExportOptions & { readonly exists: boolean },
+  { client, core }: SupportConnection,
+  runner: CommandRunner,
+): Promise<ExportRequest> {
+  const { terminal } = runner.world;
+  const { deployment, deviceId, exists, output, volume = [] } = options;
+  const manifest = await readManifestUnlessSoaking(options, core, runner);
+  const request = exportRequest(deployment, volume, manifest);
+  const plan = await requestPlan(client, { export: request });
+  for (const phrase of leftOutOf(plan, manifest)) await note(terminal, `the export leaves out ${phrase}`);
+  const effect = printable(exportEffect(plan, output, exists));
+  await reviewConsequence({ action: `Export from ${deviceId}`, effect }, options, terminal);
+  return request;
+}
+
+/** Reads the deployment's containers. @throws {FleetError} `E_STATE` during the device's soak of the deployment */
+async function readManifestUnlessSoaking(
+  { deployment: name, deviceId, what }: ExportOptions,
+  core: BusCore,
+  runner: CommandRunner,
+): Promise<Manifest> {
+  using fleet = await runner.fleetOn(core);
+  requireActiveStore(fleet, what);
+  const deployment = await fleet.store.get("FleetDeployment", name);
+  if (deployment === null) return undefined;
+  const leftMs = await readSoakLeftMs(deviceId, deployment, fleet);
+  if (leftMs > 0) {
+    const problem = `the device is in its soak of a change, which a stop would falsify; try again in ${age(leftMs)}`;
+    throw new FleetError(`Cannot ${what}: ${problem}`, { code: "E_STATE" });
+  }
+  return deployment.spec.podmanV0.containers;
+}
+
+/** Follows an export on its stream, and checks the archive while writing it to the file. */
+async function receive(
+  stream: Stream,
+  file: WritableFile,
+  deviceId: string,
+  report: ProgressReporter,
+): Promise<Exported> {
+  const plan = await readPlan(stream);
+  report("the device is copying");
+  const { stoppedMs, tarBytes } = await readUntil("sending", stream);
+  async function* written() {
+    for await (const chunk of readData(stream)) {
+      await file.write(chunk);
+      yield chunk;
+    }
+  }
+  const { sizeBytes } = await inspectArchive(written(), {
+    what: `accept the archive that ${deviceId} has sent`,
+    onProgress: (doneBytes) => report(`received ${bytesOfTotal(doneBytes, tarBytes)}`),
+  });
+  return { plan, sizeBytes, stoppedMs };
+}
+
+async function printResult(
+  { plan, sizeBytes, stoppedMs }: Exported,
+  { deployment, deviceId, output }: ExportOptions,
+  terminal: Terminal,
+): Promise<void> {
+  const volumes = plan.volumes.join(", ");
+  await say(terminal, `exported ${volumes} from ${deviceId} to ${printable(output)} (${byteSize(sizeBytes)})\n`);
+  if (stoppedMs !== undefined) await say(terminal, `${deployment} was stopped for ${duration(stoppedMs)}\n`);
+}

@@ -1,0 +1,282 @@
+/** `fleetctl volume` on a real NATS server, with a scripted device at the other end of its streams. */
+import { createHash, randomBytes } from "node:crypto";
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { instantAt } from "../../../contracts/core/formats.ts";
+import { DEPLOYMENT_ROLLOUT_PREFIX } from "../../../contracts/deployments/deployment_rollout.ts";
+import type { StreamEnding } from "../../../contracts/support/documents.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { EXIT } from "../../../fleetctl/errors.ts";
+import { aborted } from "../../../lib/async.ts";
+import { type Stream, StreamEnded } from "../../../lib/bus/stream/stream.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import { asAdmin, fleetctl } from "../../../testing/fleetctl/run_command.ts";
+import { sampleArchive, ScriptedVolumeDevice } from "../../../testing/fleetctl/scripted_volume_device.ts";
+import { deployment } from "../../../testing/samples/operator_samples.ts";
+import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+
+const VOLUMES = [
+  { type: "named", source: "data", target: "/data" },
+  { type: "bind", source: "/srv/x", target: "/x" },
+] as const;
+const PREVIOUS = { deployment: "web", volumes: ["data"], displacedAt: "2027-02-01T09:00:00.000Z" };
+const ARCHIVE = await sampleArchive({ content: randomBytes(600_000) });
+const SHA256 = createHash("sha256").update(ARCHIVE).digest("hex");
+
+/** A fleet with the device `d1` and the deployment `web`, and an empty folder for archives. */
+async function openFleet(stack: AsyncDisposableStack) {
+  const plane = stack.use(await startControlPlane());
+  const bus = await plane.connect("admin");
+  await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
+  const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
+  await store.create("Device", { name: "d1", labels: {}, spec: { groups: ["edge"] } });
+  const podmanV0 = { containers: [{ name: "app", image: "registry.example/app:1", volumes: [...VOLUMES] }] };
+  const spec = { ...deployment({ name: "web" }).spec, podmanV0, soakSeconds: 3_600 };
+  await store.create("FleetDeployment", { name: "web", labels: {}, spec });
+  const device = stack.use(await ScriptedVolumeDevice.start(bus, "d1"));
+  const folder = `${plane.dir}/archives`;
+  await Deno.mkdir(folder);
+  /** Runs a command. Its exit code is 130 if an interrupt has made it throw. */
+  async function run(line: string, terminal = new MemoryTerminal(), signal = new AbortController().signal) {
+    const code = await fleetctl(`${asAdmin(plane)} ${line}`, { terminal, signal })
+      .then(({ code }) => code, (error) => signal.aborted ? EXIT.interrupted : Promise.reject(error));
+    return { code, out: terminal.stdout, err: terminal.stderr };
+  }
+  const files = () => Array.from(Deno.readDirSync(folder), ({ name }) => name);
+  return { bus, device, file: `${folder}/web.tgz`, files, folder, run };
+}
+
+function answering(answer: boolean): MemoryTerminal {
+  return Object.assign(new MemoryTerminal(), { answer });
+}
+
+function closing(reason: StreamEnding["reason"], message: string, details = {}) {
+  return () => Promise.reject(new StreamEnded(reason, message, details));
+}
+
+Deno.test("an export writes a private file, says what it holds and leaves out, and appears in the history", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { device, file, files, run } = await openFleet(stack);
+  device.archive = ARCHIVE;
+  device.plan.leftOut.push("an anonymous volume of app");
+
+  assertEquals(await run(`volume export d1 web -o ${file} --dry-run`), {
+    code: EXIT.ok,
+    out: `Export from d1 (dry run): this would stop web while the device copies data, and write ${file}\n`,
+    err: "fleetctl: the export leaves out an anonymous volume of app\n",
+  });
+  assertEquals((await run(`volume export d1 web -o ${file}`, answering(false))).code, EXIT.error);
+  assertEquals([files(), device.transfers], [[], []]);
+
+  const { code, out } = await run(`volume export d1 web -o ${file}`);
+  assertEquals(code, EXIT.ok);
+  assertMatch(out, /^exported data from d1 to \S+web\.tgz \(58\d\.\d KiB\)\nweb was stopped for 1\.2s\n$/);
+  assertEquals(device.transfers, [{ export: { deployment: "web", declared: ["data"] } }]);
+  assertEquals([files(), (await Deno.stat(file)).mode! & 0o777], [["web.tgz"], 0o600]);
+  assertEquals(await Deno.readFile(file), new Uint8Array(ARCHIVE));
+
+  const terminal = answering(true);
+  await run(`volume export d1 web -o ${file}`, terminal);
+  assertMatch(terminal.questions.join(), /and replace \S+web\.tgz/);
+  assertMatch((await run("describe device d1")).out, /VolumeExport +web; 2 times since/);
+});
+
+Deno.test("an export needs neither a workload on the device nor a manifest", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { device, file, run } = await openFleet(stack);
+  device.archive = ARCHIVE;
+  device.plan = { volumes: ["data"], leftOut: [], unused: [], jobs: [] };
+  const { err } = await run(`volume export d1 web -o ${file}`);
+  assertEquals(err, "fleetctl: the export leaves out the bind mount /srv/x of app\n");
+
+  assertEquals((await run(`volume export d1 gone --volume data -o ${file}`)).code, EXIT.ok);
+  assertEquals(device.transfers.at(-1), { export: { deployment: "gone", only: ["data"], declared: ["data"] } });
+});
+
+Deno.test("an export that fails or is interrupted leaves the earlier file, and no other", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { device, file, files, run } = await openFleet(stack);
+  await Deno.writeTextFile(file, "yesterday");
+  const fails = async (code: number, says: RegExp, signal?: AbortSignal) => {
+    const result = await run(`volume export d1 web -o ${file}`, undefined, signal);
+    assertEquals([result.code, result.out], [code, ""]);
+    assertMatch(result.err, says);
+    assertEquals([files(), await Deno.readTextFile(file)], [["web.tgz"], "yesterday"]);
+  };
+  device.archive = ARCHIVE.subarray(0, -1);
+  await fails(EXIT.error, /^fleetctl: Cannot accept the archive that d1 has sent: it is cut short\n$/);
+  device.before = { planned: closing("Busy", "the job migrate runs") };
+  await fails(EXIT.conflict, /^fleetctl: Cannot export the volumes of web from d1: the job migrate runs\n$/);
+  device.before = { end: closing("Interrupted", "the device's agent is stopping") };
+  await fails(EXIT.unreachable, /^fleetctl: .*the device's agent is stopping\n$/);
+
+  const interrupt = new AbortController();
+  let deviceEnd: Stream | undefined;
+  device.before = {
+    end: (stream) => {
+      deviceEnd = stream;
+      interrupt.abort();
+      return aborted(stream.ended);
+    },
+  };
+  await fails(EXIT.interrupted, /^$/, interrupt.signal);
+  await waitUntil("the device to hear of the interrupt", () => deviceEnd?.ended.aborted);
+});
+
+Deno.test("bad arguments and files are refused before the device is asked", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { device, file, files, folder, run } = await openFleet(stack);
+  await Deno.writeFile(file, ARCHIVE.subarray(0, 1_000));
+  await Deno.symlink(file, `${folder}/link`);
+  for (
+    const [line, code, says] of [
+      [`export d1 web -o ${folder}/none/a.tgz`, EXIT.usage, /Cannot write \S+none\/a\.tgz: .*ENOENT/],
+      [`export d1 web -o ${folder}`, EXIT.usage, /it is not a regular file/],
+      [`export d1 web -o ${folder}/link`, EXIT.usage, /it is not a regular file/],
+      ["export d1 web -o -", EXIT.usage, /--output must name a file/],
+      [`export d1 web -o ${file} --volume /srv/x`, EXIT.usage, /--volume: .*a volume name/],
+      ["import d1", EXIT.usage, /either --file or --undo/],
+      [`import d1 -f ${file} --undo`, EXIT.usage, /cannot be used with/],
+      [`import d1 -f ${folder} --yes`, EXIT.usage, /it is not a regular file/],
+      [`import d1 -f ${folder}/none --yes`, EXIT.usage, /Cannot read \S+none: .*ENOENT/],
+      [`import d1 -f ${file} --yes`, EXIT.error, /Cannot import \S+web\.tgz: it is cut short/],
+    ] as const
+  ) {
+    const result = await run(`volume ${line}`);
+    assertEquals(result.code, code, line);
+    assertMatch(result.err, says);
+    assertMatch(result.err, /^.*\n(Run with --help.*\n)?$/);
+  }
+  assertEquals([device.transfers, files().sort()], [[], ["link", "web.tgz"]]);
+});
+
+Deno.test("an export is refused during the device's soak, unless the device is held or retired", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { bus, file, run } = await openFleet(stack);
+  const since = instantAt(Date.now() - 630_000);
+  const record = {
+    schema: 1,
+    releaseUid: crypto.randomUUID(),
+    identity: "0".repeat(64),
+    phase: "Canaries",
+    rule: "CanariesFirst",
+    startedAt: since,
+    canaries: 1,
+    canariesPassed: 0,
+    members: [{ id: "d1", soak: { process: 1, since } }],
+    inFlight: [],
+    attempted: [],
+  };
+  await (await bus.bucket(BUCKETS.releaseRollout)).put(`${DEPLOYMENT_ROLLOUT_PREFIX}web`, bytesOf(record));
+  const line = `volume export d1 web -o ${file} --dry-run`;
+  const { code, err } = await run(line);
+  assertEquals(code, EXIT.conflict);
+  assertMatch(err, /in its soak .* try again in 4\dm\n$/);
+
+  await run("device hold d1 --reason repair");
+  assertEquals((await run(line)).code, EXIT.ok);
+  await run("device unhold d1");
+  await run("device retire d1");
+  assertEquals((await run(line)).code, EXIT.ok);
+});
+
+Deno.test("an import says what it replaces, needs a confirmation, and sends the archive", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { device, file, run } = await openFleet(stack);
+  await Deno.writeFile(file, ARCHIVE);
+  device.plan.jobs.push("migrate");
+  const line = `volume import d1 -f ${file}`;
+
+  assertEquals((await run(`${line} --dry-run`)).out.split("\n"), [
+    "Import into d1 (dry run): this would replace the content of data with the export of web on till-7 at " +
+    "2027-01-31T03:00:00.000Z",
+    "  web stops for the swap, and starts again",
+    "  these jobs run again: migrate",
+    "  the present content is kept for 7 days, for --undo",
+    "",
+  ]);
+  assertMatch((await run(line)).err, /confirm on a terminal, or pass --yes\n$/);
+  assertEquals((await run(line, answering(false))).code, EXIT.error);
+  assertEquals(device.transfers, []);
+
+  const { code, out } = await run(line, answering(true));
+  assertEquals([code, out], [EXIT.ok, "imported data into d1\nweb was stopped for 1.2s\n"]);
+  const sizes = { dataBytes: 4_096, files: 2, sizeBytes: ARCHIVE.length };
+  assertEquals(device.transfers, [{ import: { deployment: "web", volumes: ["data"], ...sizes, sha256: SHA256 } }]);
+  assertEquals(device.archive, ARCHIVE);
+  assertMatch((await run("describe device d1")).out, /VolumeImport +the export of web on till-7 at 2027-01-31/);
+});
+
+Deno.test("an import warns of what is lost for good, also with --yes, and tells the device what it has shown", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { device, file, run } = await openFleet(stack);
+  await Deno.writeFile(file, ARCHIVE);
+  const warnings = async () => (await run(`volume import d1 -f ${file} --yes`)).err;
+
+  device.plan = { ...device.plan, previous: { ...PREVIOUS, sha256: SHA256 } };
+  assertMatch(await warnings(), /has written since then will be lost; --undo still brings back the content of data/);
+  assertEquals(device.transfers.at(-1)?.previousAt, PREVIOUS.displacedAt);
+
+  device.plan = { ...device.plan, unused: ["data"], previous: { ...PREVIOUS, sha256: "0".repeat(64) } };
+  assertMatch(
+    await warnings(),
+    /discards the content of data from before the import at 2027-02-01.*\n.*not mount data/,
+  );
+});
+
+Deno.test("an undo names the volumes and the date, and says that it keeps what it displaces", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { device, run } = await openFleet(stack);
+  device.plan = { ...device.plan, previous: { ...PREVIOUS, sha256: SHA256 } };
+  const terminal = answering(true);
+  const { code, err, out } = await run("volume import d1 --undo", terminal);
+  assertEquals(terminal.questions, [
+    `Undo on d1? This would bring back the content of data from before the import at ${PREVIOUS.displacedAt}.`,
+  ]);
+  assertStringIncludes(err, "the present content is kept for 7 days");
+  assertEquals([code, out.split("\n")[0]], [EXIT.ok, "brought back the previous content of data on d1"]);
+  assertEquals(device.transfers, [{ undo: true, previousAt: PREVIOUS.displacedAt }]);
+  assertMatch((await run("describe device d1")).out, /VolumeUndo +data/);
+});
+
+Deno.test("an import that ends badly says truthfully what has become of the volumes", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { device, file, run } = await openFleet(stack);
+  await Deno.writeFile(file, ARCHIVE);
+  const line = `volume import d1 -f ${file} --yes`;
+  const mayHave = /d1 may have swapped the volumes; .* fleetctl volume import d1 --undo --dry-run\n/;
+  const lost = closing("Interrupted", "the connection was lost");
+
+  for (
+    const [before, code, isUnknown] of [
+      [{ data: lost }, EXIT.unreachable, false],
+      [{ swapping: closing("Failed", "the disk is full") }, EXIT.error, false],
+      [{ swapping: lost }, EXIT.unreachable, true],
+      [{ swapping: closing("NotAllowed", "root has ended it", { underWay: true }) }, EXIT.refused, true],
+    ] as const
+  ) {
+    device.before = before;
+    const result = await run(line);
+    assertEquals([result.code, mayHave.test(result.err), result.out], [code, isUnknown, ""], result.err);
+  }
+
+  const interrupt = new AbortController();
+  device.before = {
+    swapping: (stream) => {
+      interrupt.abort();
+      return aborted(stream.ended);
+    },
+  };
+  const interrupted = await run(line, undefined, interrupt.signal);
+  assertEquals(interrupted.code, EXIT.interrupted);
+  assertMatch(interrupted.err, mayHave);
+
+  device.before = {};
+  device.problem = "the job migrate exited with 1";
+  const { code, err, out } = await run(line);
+  assertEquals(code, EXIT.error);
+  assert(out.startsWith("imported data into d1\n"));
+  assertMatch(err, /migrate exited with 1\n.*run: fleetctl volume import d1 --undo\n$/);
+});
