@@ -40,5 +40,9 @@ export function summarizeSavedEdits(
 /** Returns a deployment's summary of saved edits, if the last of them is still new. */
 export function newSavedEdits(status: FleetDeploymentStatus | undefined, nowMs: number): SavedEditsSummary | undefined {
   const edits = status?.savedEdits;
-  return edits !== undefined && nowMs - Date.parse(edits.lastAt) < NEW_EDIT_MS ? edits : undefined;
+  return edits !== undefined && isNewEdit(Date.parse(edits.lastAt), nowMs) ? edits : undefined;
+}
+
+export function isNewEdit(savedAtMs: number, nowMs: number): boolean {
+  return nowMs - savedAtMs < NEW_EDIT_MS;
 }

@@ -1,35 +1,33 @@
 /**
- * Diagnoses a device for the person on call.
+ * Gives the advice of `fleetctl describe device`. The advice on a problem comes from the problem's record. This module
+ * adds what is no fault of the device, such as a hold, and what only its other documents show, such as a failed task.
  *
  * @module
  */
-import type { DeviceStatus, DeviceUpgrade } from "../../contracts/membership/device_resource.ts";
-import { NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/core/limits.ts";
-import { managedPaths } from "../../contracts/core/managed_paths.ts";
-import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
-import { isBlockedBy } from "../../contracts/devices/device_blockers.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { hasUndonePackages, type SystemUpgradeReason } from "../../contracts/updater/system_upgrade.ts";
-import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/transport/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { conditionOf } from "../resources/conditions.ts";
 import type { Advice } from "../display/blocks.ts";
-import { age, ageOf, duration, joined, withCause, withDetail } from "../display/format.ts";
+import { age, ageOf, withCause, withDetail } from "../display/format.ts";
 import { commandStep, logsAction, rolloutAction, type Step } from "../display/suggestions.ts";
 import { reportedValue } from "../ports/fleet_access.ts";
-import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../resources/kind.ts";
+import { NO_STATUS_ADVICE } from "../resources/kind.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
-import { intermittentProblem } from "../liveness/intermittent.ts";
-import { awaitedDeployments } from "./awaited_deployments.ts";
 import { deviceFault } from "../deployments/health.ts";
+import { AGENT_PROBLEMS, REPAIR_PROBLEMS } from "./agent_problems.ts";
+import { awaitedDeployments } from "./awaited_deployments.ts";
 import { timedState } from "./device_state.ts";
-import { extraSilenceMs } from "../liveness/liveness.ts";
-import { machineAdvice } from "./machine_health.ts";
-import { isClockWrong } from "./vitals.ts";
+import { diagnose } from "./diagnose.ts";
+import { isSilent } from "./health.ts";
 import { activeHolds, holdText } from "./holds.ts";
+import { HOST_PROBLEMS } from "./host_problems.ts";
+import { withHeartbeatWarnings } from "./machine_health.ts";
+import { agentLogSteps, type ProblemTable } from "./problem_record.ts";
+import { RELEASE_PROBLEMS } from "./release_problems.ts";
+import { CHECK_NAME, lastHeartbeatText, REPORT_PROBLEMS } from "./report_problems.ts";
 import type { DeviceDetails } from "./sections.ts";
-import { settingsAdvice } from "./settings.ts";
-import { PIN_OR_WAIT, upgradeTrialAdvice } from "./upgrade_trial.ts";
-import { workloadAdvice } from "./workload_advice.ts";
+import { PIN_OR_WAIT, SYSTEM_PROBLEMS } from "./system_problems.ts";
+import { registryLimitAdvice, savedEditsAdvice, workloadAdvice } from "./workload_advice.ts";
 
 /**
  * How long an online device can ignore an upgrade request before `fleetctl` warns, in ms. Devices normally react at
@@ -38,14 +36,6 @@ import { workloadAdvice } from "./workload_advice.ts";
 export const INTENT_PENDING_WARNING_MS = 2 * 60_000;
 /** `fleetctl` warns about credentials or certificates that expire within this many ms: two weeks. */
 export const CREDENTIALS_EXPIRY_WARNING_MS = 14 * 24 * 60 * 60_000;
-
-const AGENT_CONFIG = managedPaths().agentConfig;
-const CHECK_NAME = `check that this name matches deviceId in ${AGENT_CONFIG} on the device`;
-const CHECK_CLOCK = "check time synchronization on the device: timedatectl status";
-const CHECK_UPDATER = [
-  commandStep("on the device, as root", shell`systemctl status fleet-updater`),
-  commandStep("if 'fleet-updater status' reports a corrupt journal", shell`fleet-updater repair`),
-];
 
 /**
  * Lists a device's problems and their remedies. Problems that need a site visit come first. Empty for a healthy device.
@@ -64,34 +54,30 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     const problem = "The operator has not processed this device yet, or no agent has ever reported under this name";
     return [advise("NoStatus", problem, [...NO_STATUS_ADVICE.steps, CHECK_NAME])];
   }
+  const diagnosis = diagnose(details, status);
+  const absence = expectedAbsenceAdvice(status, details);
+  if (absence !== undefined) diagnosis.set("DevicesSilent", [absence]);
+  const adviceOn = (table: ProblemTable) => Object.keys(table).flatMap((code) => diagnosis.get(code) ?? []);
   const failedDeployments = workloadAdvice(details);
   return [
-    quarantineAdvice(status),
-    sharedIdAdvice(status, details),
-    ...activeHolds(details.device, details.nowMs).map((hold) =>
-      advise("OnHold", `The device is on hold ${holdText(hold)}`, [
-        hold.isLocal
-          ? commandStep("to end it early, on the device, as root", shell`fleet-updater unhold`)
-          : commandStep("to end it early", shell`fleetctl device unhold ${name}`),
-      ])
-    ),
-    silenceAdvice(status, details),
+    ...adviceOn(REPAIR_PROBLEMS),
+    ...holdAdvice(details),
+    ...adviceOn(REPORT_PROBLEMS),
     recentChangeAdvice(details),
-    startupAdvice(status, name),
-    restartingAdvice(status, name),
-    failedUpgradeAdvice(status, details),
+    ...adviceOn(AGENT_PROBLEMS),
     rollbackAdvice(status, details),
-    blockedReleaseAdvice(status, details),
+    ...adviceOn(RELEASE_PROBLEMS),
+    awaitedReleaseAdvice(status, details),
     ...failedDeployments,
     failedDeployments.length === 0 ? applicationDownAdvice(details) : undefined,
     ...awaitedDeployments(details),
+    ...registryLimitAdvice(details),
+    ...savedEditsAdvice(details),
     failedSystemUpgradeAdvice(details),
-    ...settingsAdvice(details.device),
-    ...upgradeTrialAdvice(details.device),
-    failedPackageAdvice(status, name),
-    damagedAgentAdvice(status, name),
-    ...vitalsAdvice(details),
-    ...machineAdvice(details),
+    ...adviceOn(SYSTEM_PROBLEMS),
+    deferralAdvice(details),
+    credentialsAdvice(status, details),
+    ...adviceOn(HOST_PROBLEMS),
   ].filter((advice) => advice !== undefined);
 }
 
@@ -99,53 +85,13 @@ function advise(code: string, problem: string, steps: readonly Step[] = []): Adv
   return { code, problem, steps };
 }
 
-function agentLogSteps(name: string): Step[] {
-  return [
-    commandStep("read the agent's log", logsAction(name)),
-    commandStep("or with its earlier runs", logsAction(name, { host: "agent" })),
-  ];
-}
-
-function quarantineAdvice({ quarantined, upgrade }: DeviceStatus): Advice | undefined {
-  if (!quarantined) return undefined;
-  const cause = withDetail("The updater could not restore the previous agent", upgrade?.reason);
-  return advise("Quarantined", `${cause}, and rejects all upgrades until root repairs it on the device`, [
-    commandStep("on the device, as root", shell`fleet-updater status`),
-    commandStep("restore the previous agent and lift the quarantine", shell`fleet-updater repair`),
-    commandStep("wait until it is Online", shell`fleetctl watch devices`),
-  ]);
-}
-
-function failedPackageAdvice({ packageProblem }: DeviceStatus, name: string): Advice | undefined {
-  if (packageProblem === undefined) return undefined;
-  return advise("UpdaterPackageFailed", `The previous updater is still running: ${packageProblem}`, [
-    "fix the cause or publish a fixed package, then start 'fleetctl task run'",
-    commandStep("read the updater's log", logsAction(name, { host: "updater" })),
-  ]);
-}
-
-function damagedAgentAdvice(status: DeviceStatus, name: string): Advice | undefined {
-  const damage = conditionOf({ status }, "AgentDamaged");
-  if (damage === undefined) return undefined;
-  const problem = `The updater went back to the previous agent at ${damage.lastTransitionTime}: ${damage.message}`;
-  return advise("AgentDamaged", problem, [
-    commandStep("look for disk errors", logsAction(name, { host: "kernel" })),
-    "if there are any, or this happens again, replace the disk",
-  ]);
-}
-
-function sharedIdAdvice({ sharedIdSince }: DeviceStatus, { device }: DeviceDetails): Advice | undefined {
-  if (sharedIdSince === undefined) return undefined;
-  const { name } = device.metadata;
-  return advise(
-    "SharedId",
-    `Several machines have been reporting as ${name} since ${sharedIdSince}; upgrades are on hold`,
-    [
-      "find each duplicate (often a cloned SD card) and give it a new id: install.sh --device-id NAME",
-      "if it joined with a token, delete /var/lib/harmony-fleet/agent/device-key there, and run install.sh --join",
-      "a clone also keeps its containers' host names; if they must differ, set it up again from a fresh image",
-      commandStep("confirm that only one machine is left", shell`fleetctl device confirm ${name}`),
-    ],
+function holdAdvice({ device, nowMs }: DeviceDetails): Advice[] {
+  return activeHolds(device, nowMs).map((hold) =>
+    advise("OnHold", `The device is on hold ${holdText(hold)}`, [
+      hold.isLocal
+        ? commandStep("to end it early, on the device, as root", shell`fleet-updater unhold`)
+        : commandStep("to end it early", shell`fleetctl device unhold ${device.metadata.name}`),
+    ])
   );
 }
 
@@ -162,19 +108,11 @@ function applicationDownAdvice({ device, nowMs }: DeviceDetails): Advice | undef
   ]);
 }
 
-function silenceAdvice(status: DeviceStatus, { device, heartbeat, nowMs }: DeviceDetails): Advice | undefined {
-  const seen = heartbeat.kind === "value"
-    ? `last heartbeat ${age(nowMs - heartbeat.receivedAtMs)} ago`
-    : "no heartbeat on record";
-  if (status.liveness === "Lost") {
-    const upgrade = withDetail("an upgrade", status.upgrade?.phase);
-    return advise("Lost", `The device stopped reporting during ${upgrade} that should have ended by now; ${seen}`, [
-      "restore power and network; the updater recovers automatically at boot",
-      commandStep("on the device, as root", shell`fleet-updater status`),
-      commandStep("on the device, as root", shell`journalctl -u fleet-updater -u fleet-agent --since -1h`),
-    ]);
-  }
-  if (status.liveness !== "Stale") return undefined;
+/** Says that a silent device is expected to be offline, and so needs nothing. A `Lost` device is never excused. */
+function expectedAbsenceAdvice(status: DeviceStatus, details: DeviceDetails): Advice | undefined {
+  if (!isSilent(status) || status.liveness === "Lost") return undefined;
+  const { device, nowMs } = details;
+  const seen = lastHeartbeatText(details);
   const { excuse, fromMs = nowMs } = timedState(device);
   if (excuse === "intermittent" && nowMs < fromMs) {
     return advise(
@@ -189,15 +127,7 @@ function silenceAdvice(status: DeviceStatus, { device, heartbeat, nowMs }: Devic
       `The device is off at its usual hours, and should be back within ${age(backByMs - nowMs)}; ${seen}`,
     );
   }
-  const what = extraSilenceMs(status) > 0
-    ? "The device is overdue, even for a metered link"
-    : `The device has missed more than ${STALE_AFTER_HEARTBEATS} heartbeats`;
-  return advise("Stale", `${what}; ${seen}`, [
-    ...Object.entries(device.metadata.labels ?? {}).flatMap((label) => intermittentProblem(label) ?? []),
-    commandStep("if many devices are stale, check NATS and the network first", shell`fleetctl get devices`),
-    "otherwise check its power and connection; containers keep running offline, and it catches up when it reconnects",
-    commandStep("on the device", shell`systemctl status fleet-agent`),
-  ]);
+  return undefined;
 }
 
 function recentChangeAdvice({ recentChanges = [] }: DeviceDetails): Advice | undefined {
@@ -212,107 +142,6 @@ function recentChangeAdvice({ recentChanges = [] }: DeviceDetails): Advice | und
   );
 }
 
-const STARTUP_STEPS: Readonly<Partial<Record<ReadinessStep, readonly Step[]>>> = {
-  lock: [
-    "a second fleet-agent is running on the device; stop the one that 'systemctl status fleet-agent' does not list",
-  ],
-  config: [`on the device, list the errors in ${AGENT_CONFIG}: fleet-agent --self-test`],
-  podman: [commandStep("on the device", shell`systemctl status podman.socket`)],
-  clock: [CHECK_CLOCK],
-  tls: [`check the server's certificate against caFile in ${AGENT_CONFIG}, and check the device's clock`],
-  nats: [`check the device's login in ${AGENT_CONFIG}, and its permissions on the server`],
-  buckets: ["check that fleet-operator has created the buckets, and that the device's login may read them"],
-  updater: CHECK_UPDATER,
-  version: [
-    commandStep(
-      "the running agent is not the version being activated; on the device, as root",
-      shell`fleet-updater status`,
-    ),
-  ],
-  snapshot: ["NATS is responding slowly, so check the server's load; the agent retries automatically"],
-};
-
-/** The problems that originate in the updater. The agent only relays them, so its log has no further details. */
-const UPDATER_CAUSES = ["ledger", "link", "updater's journal"] as const;
-
-const REPAIR_UPDATER = [
-  commandStep("on the device, as root", shell`fleet-updater status`),
-  "then follow docs/troubleshooting/repair.md",
-];
-
-function startupAdvice(status: DeviceStatus, name: string): Advice | undefined {
-  const { blocked, step, updaterVersion } = status;
-  if (step === undefined || step === "ready") {
-    if (blocked === undefined) return undefined;
-    const needsRepair = UPDATER_CAUSES.some((cause) => isBlockedBy(status, cause));
-    const causeSteps = needsRepair ? REPAIR_UPDATER : agentLogSteps(name);
-    const steps = updaterVersion === undefined ? CHECK_UPDATER : causeSteps;
-    return advise("Blocked", `The agent is running but blocked: ${blocked}`, steps);
-  }
-  return advise(
-    step === "updater" ? "UpdaterUnavailable" : "NotReady",
-    withCause(`The agent is not ready; it is waiting at step ${step}`, blocked),
-    STARTUP_STEPS[step] ?? agentLogSteps(name),
-  );
-}
-
-function restartingAdvice({ restartingSince: since }: DeviceStatus, name: string): Advice | undefined {
-  if (since === undefined) return undefined;
-  return advise("Restarting", `The agent has kept restarting since ${since}`, [
-    commandStep("see why it ended", logsAction(name, { host: "agent" })),
-    commandStep("if it never stays up long enough to answer, on the device", shell`journalctl -u fleet-agent`),
-  ]);
-}
-
-function failedUpgradeAdvice(status: DeviceStatus, { device, isReleaseStopped }: DeviceDetails): Advice | undefined {
-  const { quarantined, upgrade, desiredReason, desiredRelease = "NAME" } = status;
-  if (quarantined || (desiredReason !== "Failed" && desiredReason !== "RolledBack")) return undefined;
-  const earlier = status.earlierFailures?.find(({ blocking }) => blocking);
-  if (earlier !== undefined || upgrade?.phase !== "failed") {
-    const how = joined([earlier?.reason, earlier?.releaseName && `as ${earlier.releaseName}`]);
-    const what = desiredReason === "RolledBack" ? "was rolled back" : "failed";
-    const failure = withDetail(`Release ${desiredRelease} ${what} here earlier`, how);
-    return advise(desiredReason, withCause(`${failure} and is not retried automatically`, earlier?.error), [
-      commandStep("fix the cause, then retry", rolloutAction("release", "retry", desiredRelease)),
-    ]);
-  }
-  const failure = withDetail(`The upgrade to ${upgrade.targetVersion ?? "the new version"} failed`, upgrade.reason);
-  const problem = desiredReason === "RolledBack"
-    ? `The previous agent is running again. ${failure} and was rolled back`
-    : `${failure} before the switch; the previous agent never stopped`;
-  return advise(desiredReason, problem, failureSteps(upgrade, isReleaseStopped, device.metadata.name));
-}
-
-function failureSteps(
-  { failureClass, releaseName = "NAME" }: DeviceUpgrade,
-  isReleaseStopped: boolean,
-  name: string,
-): Step[] {
-  const retry = commandStep("then retry, which is not automatic", rolloutAction("release", "retry", releaseName));
-  const pause = rolloutAction("release", "pause", releaseName);
-  switch (failureClass) {
-    case "version":
-      return [
-        "the new binary is at fault; read the post-mortem under Upgrade",
-        ...isReleaseStopped ? [] : [commandStep("keep it from reaching more devices", pause)],
-        "fix it and release a new version",
-      ];
-    case "environment":
-      return ["fix the device's environment: network, NATS, DNS, TLS, disk or clock", retry];
-    case "policy":
-      return [
-        "the artifact does not match the release",
-        commandStep("check url, sha256, maxBytes and version", shell`fleetctl get release ${releaseName} -o yaml`),
-        "apply the corrected release; devices try a corrected artifact immediately",
-      ];
-    default:
-      return [
-        commandStep("report this as a bug, with the updater's log", logsAction(name, { host: "updater" })),
-        retry,
-      ];
-  }
-}
-
 function rollbackAdvice({ upgrade, liveness }: DeviceStatus, { nowMs }: DeviceDetails): Advice | undefined {
   if (upgrade?.phase !== "rolling-back" || liveness !== "Online") return undefined;
   const problem = `The updater has been restoring the previous agent for ${ageOf(upgrade.updatedAt, nowMs)}`;
@@ -322,53 +151,11 @@ function rollbackAdvice({ upgrade, liveness }: DeviceStatus, { nowMs }: DeviceDe
   ]);
 }
 
-/** Explains why no agent release targets the device, or why the device cannot install its release. */
-function blockedReleaseAdvice(status: DeviceStatus, details: DeviceDetails): Advice | undefined {
+/** Explains why the device has not started the upgrade to its agent release, although nothing is wrong with either. */
+function awaitedReleaseAdvice(status: DeviceStatus, details: DeviceDetails): Advice | undefined {
   if (status.quarantined) return undefined;
-  const { desiredReason: code, desiredRelease = "NAME", tiedReleases = [], capabilities = [] } = status;
-  const { name } = details.device.metadata;
+  const { desiredReason: code, desiredRelease = "NAME" } = status;
   switch (code) {
-    case "NoGroups":
-      return advise(code, "The device is not in any group, so nothing can target it", [
-        commandStep("export it", shell`fleetctl get device ${name} -o yaml > ${name}.yaml`),
-        commandStep(
-          "add a group to spec.groups, and preview the change",
-          shell`fleetctl apply -f ${name}.yaml --dry-run`,
-        ),
-        commandStep("apply it", shell`fleetctl apply -f ${name}.yaml`),
-      ]);
-    case "Conflict":
-      return advise(code, `Releases ${tiedReleases.join(", ")} have the same priority, so none is installed`, [
-        BREAK_TIE_STEP,
-      ]);
-    case "ReleaseUnreadable":
-      return advise(code, "The operator cannot read this device's release, so the device keeps its current agent", [
-        commandStep("find the unreadable release", shell`fleetctl get releases`),
-        "delete it and apply it again, or upgrade fleet-operator",
-      ]);
-    case "SourceForm":
-      return advise(code, "The agent runs from a source checkout, which cannot be upgraded", [
-        "install a built agent with install.sh",
-      ]);
-    case "NoArtifact": {
-      const needed = `${status.arch ?? "this architecture"}, build type ${status.form ?? "unknown"}`;
-      return advise(code, `Release ${desiredRelease} has no artifact for ${needed}`, [
-        commandStep("add one to spec.artifacts", shell`fleetctl get release ${desiredRelease} -o yaml`),
-      ]);
-    }
-    case "TooManyFailures":
-      return advise(code, `${NOT_RETRIED_MAX} existing releases have failed on this device, so it gets no more`, [
-        commandStep("delete the releases you no longer need", shell`fleetctl get releases`),
-      ]);
-    case "UpdaterTooOld":
-      return advise(code, `The updater cannot fetch this kind of URL; it supports ${joined(capabilities) ?? "none"}`, [
-        UPGRADE_UPDATER_STEP,
-        "or give the release an https URL",
-      ]);
-    case "UpdaterUnavailable":
-      // If the agent is still starting and waits for its updater, `startupAdvice()` has reported the problem in more
-      // detail.
-      return status.step === "updater" ? undefined : advise(code, "The agent cannot reach its updater", CHECK_UPDATER);
     case "Paused":
       return advise(code, `Release ${desiredRelease} is paused`, [
         commandStep("resume it", rolloutAction("release", "resume", desiredRelease)),
@@ -383,8 +170,6 @@ function blockedReleaseAdvice(status: DeviceStatus, details: DeviceDetails): Adv
         commandStep("see its progress", shell`fleetctl release status ${desiredRelease}`),
       ]);
     }
-    case "NoDeviceInfo":
-      return advise(code, "No agent has reported under this name", [CHECK_NAME]);
     case "Pending":
       return status.liveness === "Online" ? ignoredIntentAdvice(details) : undefined;
     default:
@@ -454,32 +239,21 @@ function failedSystemUpgradeAdvice({ device, systemUpgrades }: DeviceDetails): A
   ]);
 }
 
-function* vitalsAdvice({ heartbeat, nowMs }: DeviceDetails): Iterable<Advice> {
-  if (heartbeat.kind !== "value") return;
-  const { deferred, vitals } = heartbeat.value;
-  const { clockSkewMs = 0, credentialsExpireAt, loginInClear } = vitals;
-  if (deferred !== undefined) {
-    const { since, reason } = deferred;
-    yield advise("Deferred", `An upgrade has been deferred since ${since} (${reason}); it starts when that clears`);
-  }
-  if (isClockWrong(vitals)) {
-    yield advise("ClockWrong", `The device's clock is ${clockSkewText(clockSkewMs)}`, [CHECK_CLOCK]);
-  }
-  if (loginInClear) {
-    yield advise("LoginInClear", `The device's ${CLEAR_LOGIN}`, [
-      `${CLEAR_LOGIN_HINT} (nats.servers in ${AGENT_CONFIG} on the device)`,
-    ]);
-  }
-  const leftMs = credentialsExpireAt === undefined ? Infinity : Date.parse(credentialsExpireAt) - nowMs;
-  if (leftMs < CREDENTIALS_EXPIRY_WARNING_MS) {
-    const problem = `A credential or certificate ${leftMs < 0 ? "expired" : "expires"} at ${credentialsExpireAt}`;
-    yield advise("CredentialsExpire", problem, [
-      "replace it while the device still connects",
-      commandStep("if it is the CA of NATS", shell`fleetctl nats move --trust FILE`),
-    ]);
-  }
+function deferralAdvice({ heartbeat }: DeviceDetails): Advice | undefined {
+  const deferred = reportedValue(heartbeat)?.deferred;
+  if (deferred === undefined) return undefined;
+  const { since, reason } = deferred;
+  return advise("Deferred", `An upgrade has been deferred since ${since} (${reason}); it starts when that clears`);
 }
 
-export function clockSkewText(skewMs: number): string {
-  return `${duration(Math.abs(skewMs))} ${skewMs < 0 ? "behind" : "ahead of"} the server`;
+function credentialsAdvice(status: DeviceStatus, { heartbeat, nowMs }: DeviceDetails): Advice | undefined {
+  const { credentialsExpireAt } = withHeartbeatWarnings(status, heartbeat);
+  if (credentialsExpireAt === undefined) return undefined;
+  const leftMs = Date.parse(credentialsExpireAt) - nowMs;
+  if (leftMs >= CREDENTIALS_EXPIRY_WARNING_MS) return undefined;
+  const problem = `A credential or certificate ${leftMs < 0 ? "expired" : "expires"} at ${credentialsExpireAt}`;
+  return advise("CredentialsExpire", problem, [
+    "replace it while the device still connects",
+    commandStep("if it is the CA of NATS", shell`fleetctl nats move --trust FILE`),
+  ]);
 }

@@ -89,16 +89,7 @@ Deno.test("deviceAdvice() excuses an intermittent device for a week", () => {
 });
 
 Deno.test("deviceAdvice() covers every unhealthy reason", () => {
-  const well = new Set([
-    "UpToDate",
-    "NoRelease",
-    "Upgrading",
-    "Pending",
-    "Quarantined",
-    "SharedId",
-    "OnHold",
-    "Retired",
-  ]);
+  const well = new Set(["UpToDate", "NoRelease", "Upgrading", "Pending", "OnHold", "Retired"]);
   for (const desiredReason of DESIRED_REASONS) {
     const found = codes({ desiredReason, desiredRelease: "r", tiedReleases: ["a", "b"] });
     assertEquals(found, well.has(desiredReason) ? [] : [desiredReason], desiredReason);

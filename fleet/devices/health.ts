@@ -1,5 +1,6 @@
 /**
- * Decides whether a device is healthy.
+ * Detects a device's problems, for both `fleetctl status` and `fleetctl describe device`. Their texts are in
+ * `problems.ts`.
  *
  * The tables below map each known state to a problem or to none. Their types force whoever adds a state to classify it.
  * An unknown state, written by a newer program, counts as a problem.
@@ -69,6 +70,12 @@ export interface DeviceProblem {
   /** More about the problem. The text may come from the device. */
   readonly detail?: string | undefined;
   readonly since?: string | undefined;
+}
+
+/** Something in a device's status that points to a problem. */
+interface ProblemSign extends DeviceProblem {
+  /** Set if the sign does not make the device unhealthy. `fleetctl describe device` still shows it. */
+  readonly isExcused?: true;
 }
 
 /** Maps each state to the problem that it indicates, or to null if the state is healthy. */
@@ -153,17 +160,24 @@ export function deviceProblems(device: Device): DeviceProblem[] {
   const { metadata, spec, status } = device;
   if (spec.retired !== undefined) return [];
   if (status === undefined) return [{ code: "DevicesNeverSeen", since: metadata.creationTimestamp }];
-  const found = listProblemSigns(status).filter((sign) => sign !== undefined).filter(({ code }) =>
-    !isExplained(code, device)
+  const found = listProblemSigns(device, status).filter(({ code, isExcused }) =>
+    !isExcused && !isExplained(code, device)
   );
-  if (cannotMeter(device)) found.push({ code: "CannotMeter" });
-  found.push(...settingsProblems(device), ...upgradeTrialProblems(device));
   if (found.length === 0) return found;
   const symptom = SYMPTOMS.find((code) => found.some((sign) => sign.code === code));
-  return found.filter(({ code }, index) =>
-    (code === symptom || !isSymptom(code)) &&
-    found.findIndex((sign) => sign.code === code) === index
-  );
+  return firstOfEachCode(found).filter(({ code }) => code === symptom || !isSymptom(code));
+}
+
+/**
+ * Lists all problems of one device: those of {@link deviceProblems}, and those which that function leaves out because
+ * they are excused or have the same cause as another. Each code appears once.
+ */
+export function allDeviceProblems(device: Device, status: DeviceStatus): DeviceProblem[] {
+  return firstOfEachCode(listProblemSigns(device, status));
+}
+
+function firstOfEachCode(signs: readonly ProblemSign[]): DeviceProblem[] {
+  return signs.filter(({ code }, index) => signs.findIndex((sign) => sign.code === code) === index);
 }
 
 /** Whether the problem can keep an agent from doing its work. */
@@ -175,34 +189,33 @@ export function isSymptom(code: DeviceProblemCode): boolean {
  * Lists every sign of a problem in a status. The caller keeps only the first sign with each code, so the more
  * informative signs come first.
  */
-function listProblemSigns(status: DeviceStatus): (DeviceProblem | undefined)[] {
+function listProblemSigns(device: Device, status: DeviceStatus): ProblemSign[] {
   const { blocked, desiredReason, fullDisks, liveness, packageProblem, restartingSince, sharedIdSince, step } = status;
   const isReady = step === undefined || step === "ready";
   const problemIf = (applies: unknown, code: DeviceProblemCode | null, detail?: string, since?: string) =>
     applies && code !== null ? { code, detail, since } : undefined;
-  const hasNoUpdater = isReady ? status.updaterVersion === undefined : step === "updater" && blocked !== undefined;
+  const namesNoUpdater = status.agentVersion !== undefined && status.updaterVersion === undefined;
+  const hasNoUpdater = isReady ? namesNoUpdater : step === "updater" && blocked !== undefined;
   const taken = status.diskUse && diskUseText(status.diskUse);
-  // An offline device's warnings about a nearly full disk, low memory or heat may be long out of date, so they do not
-  // count as problems. `fleetctl describe` still shows them.
-  const isHeard = !isSilent(status);
+  // An offline device's warnings about a nearly full disk, low memory or heat may be long out of date.
+  const isOffline = isSilent(status);
   // Every upgrade starts an agent, so an agent that is not ready yet is normal during an upgrade.
   const isStarting = blocked === undefined && isOpen(status.upgrade?.phase);
   return [
-    problemIf(true, isSilent(status) ? "DevicesSilent" : LIVENESS_VERDICTS[liveness], undefined, status.livenessSince),
+    problemIf(true, isOffline ? "DevicesSilent" : LIVENESS_VERDICTS[liveness], undefined, status.livenessSince),
     problemIf(status.agentVersion === undefined, "DevicesNeverSeen"),
     problemIf(fullDisks?.length, "DisksFull", joined([fullDisks?.join(", "), taken], ": ")),
     problemIf(hasNoUpdater, "UpdatersUnreachable", blocked),
-    problemIf(
-      !isReady && !isStarting && !hasNoUpdater,
-      "AgentsNotReady",
-      joined([`waiting at step ${step}`, blocked], ": "),
+    excusedIf(
+      isStarting,
+      problemIf(!isReady && !hasNoUpdater, "AgentsNotReady", joined([`waiting at step ${step}`, blocked], ": ")),
     ),
     problemIf(restartingSince, "AgentsRestarting", undefined, restartingSince),
-    problemIf(blocked !== undefined && !hasNoUpdater, "AgentsBlocked", blocked),
+    excusedIf(hasNoUpdater, problemIf(isReady && blocked !== undefined, "AgentsBlocked", blocked)),
     problemIf(status.clockWrong, "ClocksWrong"),
-    problemIf(isHeard && status.diskNearlyFull && !fullDisks?.length, "DisksNearlyFull", taken),
-    problemIf(isHeard && status.memoryLow, "MemoryLow"),
-    problemIf(isHeard && status.tooHot, "DevicesHot"),
+    excusedIf(isOffline, problemIf(status.diskNearlyFull && !fullDisks?.length, "DisksNearlyFull", taken)),
+    excusedIf(isOffline, problemIf(status.memoryLow, "MemoryLow")),
+    excusedIf(isOffline, problemIf(status.tooHot, "DevicesHot")),
     problemIf(status.quarantined, "DevicesQuarantined"),
     problemIf(packageProblem !== undefined, "UpdaterPackageFailed", packageProblem),
     ...status.conditions?.map(judgeCondition) ?? [],
@@ -210,7 +223,14 @@ function listProblemSigns(status: DeviceStatus): (DeviceProblem | undefined)[] {
     desiredReason === undefined
       ? undefined
       : judgeState(REASON_VERDICTS, desiredReason, `its state is ${desiredReason}`),
-  ];
+    problemIf(cannotMeter(device), "CannotMeter"),
+    ...settingsProblems(device),
+    ...upgradeTrialProblems(device),
+  ].filter((sign) => sign !== undefined);
+}
+
+function excusedIf(isExcused: boolean, sign: DeviceProblem | undefined): ProblemSign | undefined {
+  return sign !== undefined && isExcused ? { ...sign, isExcused } : sign;
 }
 
 function judgeCondition({ lastTransitionTime, message, reason, type }: Condition): DeviceProblem | undefined {
@@ -243,6 +263,12 @@ export function hasDeviceHoldCondition(device: Device): boolean {
 function isOpen(phase: UpgradePhase | undefined): boolean {
   return phase !== undefined && !isTerminalPhase(phase);
 }
+
+/**
+ * An online device's upgrade counts as stalled after this many ms in one phase. That is several times the longest
+ * timeout of any phase.
+ */
+export const UPGRADE_STALLED_AFTER_MS = 3_600_000;
 
 /**
  * When the device's upgrade last advanced or its liveness last changed, whichever is later. Used to detect stalled

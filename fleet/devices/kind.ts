@@ -27,7 +27,7 @@ import {
 } from "../resources/kind.ts";
 import { deviceReason, deviceState } from "../releases/device_list.ts";
 import { isStopped } from "../rollout/advice.ts";
-import { clockSkewText, deviceAdvice } from "./advice.ts";
+import { deviceAdvice } from "./advice.ts";
 import {
   APPLICATION_COLUMNS,
   CONTAINER_COLUMNS,
@@ -41,7 +41,7 @@ import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
 import { type HeartbeatTime, overdueLiveness } from "../liveness/liveness.ts";
 import { isPlacedOn } from "../resources/placement.ts";
 import { hostColumn, machineColumns, machineSection } from "./inventory.ts";
-import { absencesSection, healthSection } from "./machine_health.ts";
+import { absencesSection, clockSkewText, healthSection } from "./machine_health.ts";
 import { meteringCell } from "./metering.ts";
 import { patchedColumn } from "./patching.ts";
 import { upgradeTrialField } from "./upgrade_trial.ts";

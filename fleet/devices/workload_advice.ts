@@ -1,5 +1,5 @@
 /**
- * What to do about the deployments that a device cannot run.
+ * What to do about the deployments that a device cannot run or download, or that have displaced its local edits.
  *
  * @module
  */
@@ -13,6 +13,7 @@ import { joined, withCause, withDetail } from "../display/format.ts";
 import { commandStep, logsAction, type Step } from "../display/suggestions.ts";
 import { type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
 import { failureLogsAction } from "./logs_command.ts";
+import { editSavedAtMs, isNewEdit } from "../deployments/new_saved_edits.ts";
 import { isUpAfterRollback, lastFailureOf } from "../deployments/rolled_back.ts";
 import { setSecretCommand } from "../secrets/advice.ts";
 import { memberOf, namedBy } from "../secrets/device_values.ts";
@@ -99,6 +100,36 @@ export function workloadAdvice({ deployments, device }: DeviceDetails): Advice[]
         ...desired.kind === "absent" ? [] : [compare],
         ...steps,
       ],
+    };
+  });
+}
+
+/** Advises on the registries that limit a device's pulls. An offline device's reports on that can be outdated. */
+export function registryLimitAdvice({ deployments, device }: DeviceDetails): Advice[] {
+  if (device.status?.liveness !== "Online") return [];
+  const registries = new Set(deployments.found.flatMap(({ status }) => reportedValue(status)?.limitedBy ?? []));
+  return [...registries].map((registry) => ({
+    code: "RegistryLimits",
+    problem: `The registry ${registry} limits the device's pulls`,
+    steps: [
+      "wait: the device pulls again as soon as the registry allows",
+      "to avoid the limit, set a login or run a mirror at the site: see docs/guides/registries.md",
+    ],
+  }));
+}
+
+/** Advises on the deployments whose changes have lately displaced a device's local edits. */
+export function savedEditsAdvice({ deployments, nowMs }: DeviceDetails): Advice[] {
+  return deployments.found.flatMap(({ deploymentId, status }) => {
+    if (status.kind !== "value") return [];
+    const savedAtMs = editSavedAtMs(status.value, status.receivedAtMs);
+    if (savedAtMs === undefined || !isNewEdit(savedAtMs, nowMs)) return [];
+    const { name = deploymentId } = status.value;
+    return {
+      code: "EditsSaved",
+      problem:
+        `A change of ${name} replaced or removed locally edited files, so its containers run without those edits`,
+      steps: ["if you need the edits, fetch their copies as shown under Saved edits, or undo the change"],
     };
   });
 }

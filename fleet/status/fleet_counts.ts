@@ -5,19 +5,19 @@
  * @module
  */
 import type { Device, Liveness } from "../../contracts/membership/device_resource.ts";
-import { type DeviceProblemCode, deviceProblems, hasDeviceHoldCondition, upgradingSinceMs } from "../devices/health.ts";
+import {
+  type DeviceProblemCode,
+  deviceProblems,
+  hasDeviceHoldCondition,
+  UPGRADE_STALLED_AFTER_MS,
+  upgradingSinceMs,
+} from "../devices/health.ts";
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
 import { addCount, Timeline } from "../rollout/timeline.ts";
 import { SITE_LABEL } from "../rollout/target.ts";
 import { PatchCounts } from "./patch_counts.ts";
 import { findOutages, type Outages } from "./outages.ts";
 import { type DevicesByState, StateCounts } from "./state_counts.ts";
-
-/**
- * An online device's upgrade counts as stalled after this many ms in one phase. That is several times the longest
- * timeout of any phase.
- */
-export const UPGRADE_STALLED_AFTER_MS = 3_600_000;
 
 export interface SiteCounts {
   readonly site: string;

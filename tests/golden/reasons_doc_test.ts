@@ -14,6 +14,7 @@ import { LEFT_OUT_REASONS, TASK_RUN_REASONS } from "../../contracts/tasks/task_r
 import { SKIP_REASONS } from "../../contracts/tasks/task_schedule.ts";
 import { UPDATER_FAILURES } from "../../contracts/updater/ledger.ts";
 import { SYSTEM_UPGRADE_REASONS } from "../../contracts/updater/system_upgrade.ts";
+import { PROBLEM_RECORDS } from "../../fleet/devices/problems.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { CONDITION_REASONS } from "../../fleet/resources/conditions.ts";
 import { KEY_REFUSAL_REASONS, REFUSAL_REASONS } from "../../operator/callout/verify_token.ts";
@@ -68,6 +69,17 @@ Deno.test("each failure of a system upgrade is documented with the class that th
 Deno.test("the advice codes explain every reason of a device's release, and a held deployment", () => {
   const rows = rowsOf("troubleshooting/devices.md", "Advice codes");
   assertEquals(namesInColumn(rows, 0), [...DESIRED_REASONS, "DeploymentHeld"].sort());
+});
+
+Deno.test("the manual explains the advice code of each device problem, and pairs it with the right finding", () => {
+  const page = Deno.readTextFileSync(new URL("troubleshooting/devices.md", DOCS));
+  const rows = rowsOf("troubleshooting/status.md", "Problems of devices");
+  for (const [code, { adviceCode }] of Object.entries(PROBLEM_RECORDS)) {
+    assert(namesIn(page).includes(adviceCode) || page.includes(`### ${adviceCode}\n`), adviceCode);
+    const [findings, advice] = rows.find(([findings]) => namesIn(findings).includes(code)) ?? [];
+    // The problems that can be urgent, or that also concern a release, have sections of their own.
+    if (findings !== undefined) assertEquals(namesIn(advice)[0] ?? code, adviceCode);
+  }
 });
 
 Deno.test("the reference of resources lists every condition with its reasons", () => {
