@@ -7,7 +7,7 @@ import { Argument, type Command, InvalidArgumentError, Option } from "commander"
 import { isFleetError } from "../contracts/core/errors.ts";
 import { groupName, labels } from "../contracts/core/formats.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../contracts/resources/resource.ts";
-import { hostNameHint } from "../fleet/devices/search.ts";
+import { hostNameHint } from "../fleet/devices/listing/search.ts";
 import { toKebabCase } from "../fleet/display/format.ts";
 import type { Labels } from "../fleet/resources/kind.ts";
 import { KINDS, kindsText, namesOfKind } from "../fleet/kinds/registry.ts";

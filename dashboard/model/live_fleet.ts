@@ -19,7 +19,7 @@ import { pause } from "../../lib/async.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
-import { siteAndHostKey, sortedBySiteAndHost } from "../../fleet/devices/familiar_names.ts";
+import { siteAndHostKey, sortedBySiteAndHost } from "../../fleet/devices/listing/familiar_names.ts";
 
 /** How long a page waits for a read from NATS before it answers with what it has, in ms. */
 export const DASHBOARD_READ_WAIT_MS = 300;

@@ -12,15 +12,15 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
 import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
 import { STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_statuses.ts";
-import { loadLiveness } from "../../fleet/devices/kind.ts";
+import { loadLiveness } from "../../fleet/devices/listing/kind.ts";
 import {
   answerPackageQuery,
   PACKAGE_QUERY_FORM,
   type PackageMatches,
   parsePackageQuery,
   whyUnanswerable,
-} from "../../fleet/devices/packages.ts";
-import { imageUsers } from "../../fleet/devices/search.ts";
+} from "../../fleet/devices/listing/packages.ts";
+import { imageUsers } from "../../fleet/devices/listing/search.ts";
 import type { FleetAccess, History } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/resources/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";

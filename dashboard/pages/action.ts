@@ -8,7 +8,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
 import { readSkippedVersion } from "../../fleet/kinds/served_versions.ts";
-import { familiarName } from "../../fleet/devices/familiar_names.ts";
+import { familiarName } from "../../fleet/devices/listing/familiar_names.ts";
 import { withDetail } from "../../fleet/display/format.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";

@@ -6,15 +6,20 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { usuallyBackByMs } from "../../fleet/liveness/absences.ts";
-import { withPackageColumn } from "../../fleet/devices/packages.ts";
-import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
-import { DEVICE_STATES, deviceStateAt } from "../../fleet/devices/device_state.ts";
-import { deviceSearch } from "../../fleet/devices/search.ts";
+import { withPackageColumn } from "../../fleet/devices/listing/packages.ts";
+import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/listing/patching.ts";
+import { DEVICE_STATES, deviceStateAt } from "../../fleet/devices/health/device_state.ts";
+import { deviceSearch } from "../../fleet/devices/listing/search.ts";
 import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
 import { age, joined, withDetail } from "../../fleet/display/format.ts";
 import type { ResourceRow } from "../../fleet/resources/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
-import { DEVICE_PROBLEMS, type DeviceProblemCode, deviceProblems, isSilent } from "../../fleet/devices/health.ts";
+import {
+  DEVICE_PROBLEMS,
+  type DeviceProblemCode,
+  deviceProblems,
+  isSilent,
+} from "../../fleet/devices/health/health.ts";
 import { type SiteCounts } from "../../fleet/status/fleet_counts.ts";
 import { SITE_LABEL } from "../../fleet/rollout/target.ts";
 import { type AgentState, agentState } from "../model/live_fleet.ts";
@@ -32,7 +37,7 @@ import {
   sitePath,
 } from "../parts/markup.ts";
 import type { Visit } from "../model/visit.ts";
-import { siteColumn } from "../../fleet/devices/familiar_names.ts";
+import { siteColumn } from "../../fleet/devices/listing/familiar_names.ts";
 
 export const AGENT_STATES: readonly (readonly [state: AgentState, text: string, style: string])[] = [
   ["current", "up to date", "good"],

@@ -5,7 +5,7 @@
  * @module
  */
 import { HOST_LOGS } from "../../contracts/containers/logs.ts";
-import { containersOf } from "../../fleet/devices/containers.ts";
+import { containersOf } from "../../fleet/devices/listing/containers.ts";
 import { printableLogLine } from "../../lib/printable.ts";
 import { type ActionField, commandLine, type RunCommand, shellText } from "../model/actions.ts";
 import { inFormTerms } from "../model/form_terms.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import type { TaskHistoryRecord } from "../../contracts/tasks/task_run.ts";
-import { DEVICE_STATES } from "../../fleet/devices/device_state.ts";
+import { DEVICE_STATES } from "../../fleet/devices/health/device_state.ts";
 import { age } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/rollout/rollout_history.ts";
 import type { Finding } from "../../fleet/status/finding.ts";

@@ -15,7 +15,7 @@ import {
   isCountedAs,
   targetsOfDeployment,
 } from "../../fleet/deployments/device_list.ts";
-import { livenessColumns } from "../../fleet/devices/kind.ts";
+import { livenessColumns } from "../../fleet/devices/listing/kind.ts";
 import { type Column, toned } from "../../fleet/display/blocks.ts";
 import { toKebabCase, withDetail } from "../../fleet/display/format.ts";
 import { reportedValue } from "../../fleet/ports/fleet_access.ts";
@@ -50,7 +50,7 @@ import {
   withQuery,
 } from "../parts/markup.ts";
 import type { Visit } from "../model/visit.ts";
-import { familiarName, hostAndSiteColumns, sortedBySiteAndHost } from "../../fleet/devices/familiar_names.ts";
+import { familiarName, hostAndSiteColumns, sortedBySiteAndHost } from "../../fleet/devices/listing/familiar_names.ts";
 
 export async function releaseProgress(visit: Visit, release: AgentRelease): Promise<MarkupContent> {
   const { live, live: { view }, nowMs } = visit;

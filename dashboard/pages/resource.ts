@@ -56,7 +56,7 @@ import {
 } from "../parts/markup.ts";
 import { deploymentProgress, endedRunProgress, releaseProgress, runProgress } from "./progress.ts";
 import { workloadText } from "../../fleet/tasks/kind.ts";
-import { familiarName } from "../../fleet/devices/familiar_names.ts";
+import { familiarName } from "../../fleet/devices/listing/familiar_names.ts";
 
 /** How many ended task runs one page lists. */
 export const DASHBOARD_RUNS_MAX = 50;

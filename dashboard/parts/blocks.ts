@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
+import { DEVICE_PROBLEMS } from "../../fleet/devices/health/health.ts";
 import { type Advice, type Block, type CellValue, type Column, shownColumns } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
 import type { Step, SuggestedAction } from "../../fleet/display/suggestions.ts";
@@ -27,7 +27,7 @@ import {
   time,
   withQuery,
 } from "./markup.ts";
-import { withFamiliarNames } from "../../fleet/devices/familiar_names.ts";
+import { withFamiliarNames } from "../../fleet/devices/listing/familiar_names.ts";
 
 /** Devices or resources per page: small enough to refresh on a phone. */
 const DASHBOARD_ROWS_MAX = 100;

@@ -8,7 +8,7 @@
 import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
 import type { ResourceOf } from "../ports/resource_store.ts";
 import { RELEASE_KIND } from "../releases/kind.ts";
-import { DEVICE_KIND } from "../devices/kind.ts";
+import { DEVICE_KIND } from "../devices/listing/kind.ts";
 import { DEPLOYMENT_KIND } from "../deployments/kind.ts";
 import type { KindDefinition } from "../resources/kind.ts";
 import { TASK_KIND } from "../tasks/kind.ts";

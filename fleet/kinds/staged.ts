@@ -8,7 +8,7 @@ import type { ChangeRecord, RolloutHistoryRecord } from "../../contracts/history
 import type { RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { deploymentProgress, describeDeploymentProgress } from "../deployments/kind.ts";
 import { deploymentChange } from "../deployments/staged_deployment.ts";
-import { causeAdvice } from "../devices/workload_advice.ts";
+import { causeAdvice } from "../devices/advice/workload_advice.ts";
 import { counted } from "../display/format.ts";
 import type { FleetAccess, History } from "../ports/fleet_access.ts";
 import { offersUndo } from "../history/rollback_targets.ts";

@@ -11,7 +11,7 @@ import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { answerPrefix, ANSWERS_PROBE_SUBJECT, USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import { decodeHeartbeatTime } from "../access/read_buckets.ts";
 import { CLOCK_STEP_KEY } from "../liveness/clock_step.ts";
-import { hostNameHint } from "../devices/search.ts";
+import { hostNameHint } from "../devices/listing/search.ts";
 import { age } from "../display/format.ts";
 import { getHeartbeat } from "../access/heartbeat_copies.ts";
 import { staleAtMs } from "../liveness/liveness.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import { type RecentChange, SYSTEM_SUBJECT } from "../devices/recent_changes.ts";
+import { type RecentChange, SYSTEM_SUBJECT } from "../devices/health/recent_changes.ts";
 import { age, counted } from "../display/format.ts";
 import { versionOf } from "../history/content.ts";
 import type { Tally } from "../rollout/tally.ts";

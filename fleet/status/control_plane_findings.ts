@@ -6,7 +6,7 @@
 import { shell } from "../../lib/shell_command.ts";
 import { storeName } from "../access/open_store.ts";
 import type { ControlPlane, Missing } from "../ports/alarms.ts";
-import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice/advice.ts";
 import { age, counted, joined, partialList } from "../display/format.ts";
 import { type Finding, instantOf } from "./finding.ts";
 import { joinFindings } from "./join_findings.ts";

@@ -4,7 +4,7 @@ import { OPERATOR_HEARTBEAT_KEY } from "../../contracts/history/history_records.
 import { FLEET_NOW_MS, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { activateStore } from "../access/open_store.ts";
 import { ALARM_VALID_MS, alarmKey, type AlarmOf, type AlarmTopic } from "../ports/alarms.ts";
-import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice/advice.ts";
 import { kubernetesStore } from "../ports/resource_store.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "./control_plane_findings.ts";
 import { readFleetView } from "./read_view.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { DEVICE_PROBLEMS, UPGRADE_STALLED_AFTER_MS } from "../devices/health.ts";
-import { PROBLEM_RECORDS } from "../devices/problems.ts";
-import { RELEASE_PROBLEMS } from "../devices/release_problems.ts";
+import { DEVICE_PROBLEMS, UPGRADE_STALLED_AFTER_MS } from "../devices/health/health.ts";
+import { PROBLEM_RECORDS } from "../devices/advice/problems.ts";
+import { RELEASE_PROBLEMS } from "../devices/advice/release_problems.ts";
 import { counted, NAMED_DEVICES_MAX, partialList } from "../display/format.ts";
 import { describeAction } from "../display/suggestions.ts";
 import { type Finding, instantOf, REASONS_SHOWN_MAX, suggest } from "./finding.ts";

@@ -6,8 +6,8 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
-import { timedState } from "../devices/device_state.ts";
-import { hasDeviceHoldCondition, isSilent } from "../devices/health.ts";
+import { timedState } from "../devices/health/device_state.ts";
+import { hasDeviceHoldCondition, isSilent } from "../devices/health/health.ts";
 import { counted } from "../display/format.ts";
 import type { Hint, SuggestedAction } from "../display/suggestions.ts";
 import type { Standing, Tally } from "../rollout/tally.ts";

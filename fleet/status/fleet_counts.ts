@@ -11,7 +11,7 @@ import {
   hasDeviceHoldCondition,
   UPGRADE_STALLED_AFTER_MS,
   upgradingSinceMs,
-} from "../devices/health.ts";
+} from "../devices/health/health.ts";
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
 import { addCount, Timeline } from "../rollout/timeline.ts";
 import { SITE_LABEL } from "../rollout/target.ts";

@@ -5,7 +5,7 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice/advice.ts";
 import { LIVENESS_OVERDUE_MS } from "../liveness/liveness.ts";
 import { age, byteSize, counted, joined, someNames } from "../display/format.ts";
 import { describeAction, rolloutAction } from "../display/suggestions.ts";

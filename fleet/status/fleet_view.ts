@@ -12,9 +12,14 @@ import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "../ports/alarms.ts";
-import { type DeviceProblem, type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";
-import { timedState } from "../devices/device_state.ts";
-import type { RecentChange } from "../devices/recent_changes.ts";
+import {
+  type DeviceProblem,
+  type DeviceProblemCode,
+  deviceProblems,
+  upgradingSinceMs,
+} from "../devices/health/health.ts";
+import { timedState } from "../devices/health/device_state.ts";
+import type { RecentChange } from "../devices/health/recent_changes.ts";
 import { NAMED_DEVICES_MAX, withFirstName } from "../display/format.ts";
 import { EMBEDDED_STORE, type StoreId } from "../ports/resource_store.ts";
 import { ReleaseCounts } from "../releases/release_counts.ts";

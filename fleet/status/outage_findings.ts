@@ -6,7 +6,7 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { silentFromMs, timedState } from "../devices/device_state.ts";
+import { silentFromMs, timedState } from "../devices/health/device_state.ts";
 import { age, counted, NAMED_DEVICES_MAX, partialList, someNames } from "../display/format.ts";
 import { describeAction } from "../display/suggestions.ts";
 import { DOWN_URGENT_AFTER_MS, RECOVERED_AFTER_MS } from "../liveness/downtime.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { type DeviceState, INTERMITTENT_EXCUSED_MS } from "../devices/device_state.ts";
+import { type DeviceState, INTERMITTENT_EXCUSED_MS } from "../devices/health/device_state.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import type { Burst } from "../rollout/timeline.ts";
 import type { StateCounts } from "./state_counts.ts";

@@ -11,7 +11,7 @@ import { conditionOf } from "../resources/conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { age, counted, toKebabCase } from "../display/format.ts";
 import { describeAction, devicesAction, hint, rolloutAction, type SuggestedAction } from "../display/suggestions.ts";
-import { failureLogsAction } from "../devices/logs_command.ts";
+import { failureLogsAction } from "../devices/advice/logs_command.ts";
 import { continuedOutage, isOutageUrgent } from "../liveness/downtime.ts";
 import { problemText } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";

@@ -10,7 +10,7 @@ import type { RolloutHold } from "../../contracts/rollouts/rollout_record.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { conditionOf } from "../resources/conditions.ts";
-import { isSilent } from "../devices/health.ts";
+import { isSilent } from "../devices/health/health.ts";
 import { counted, someNames } from "../display/format.ts";
 import { workloadTitle } from "../display/images.ts";
 import { describeAction, devicesAction, type Hint, hint, rolloutAction } from "../display/suggestions.ts";

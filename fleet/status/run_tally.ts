@@ -6,7 +6,7 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
-import { hasDeviceHoldCondition } from "../devices/health.ts";
+import { hasDeviceHoldCondition } from "../devices/health/health.ts";
 import { REBOOT_OVERDUE_MS } from "../liveness/ordered_reboot.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
 import type { LeftOutDevice, TaskPlan } from "../ports/fleet_access.ts";

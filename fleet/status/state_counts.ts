@@ -6,8 +6,8 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { downtimeOf } from "../devices/applications.ts";
-import { type DeviceState, timedState } from "../devices/device_state.ts";
-import { isSilent } from "../devices/health.ts";
+import { type DeviceState, timedState } from "../devices/health/device_state.ts";
+import { isSilent } from "../devices/health/health.ts";
 import { USUAL_HOURS_SLACK_MS } from "../liveness/absences.ts";
 import { outageTimes } from "../liveness/downtime.ts";
 import { isIntermittent } from "../liveness/intermittent.ts";

@@ -7,7 +7,7 @@
 import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
-import { hasDeviceHoldCondition, isSilent } from "../devices/health.ts";
+import { hasDeviceHoldCondition, isSilent } from "../devices/health/health.ts";
 import { isIntermittent } from "../liveness/intermittent.ts";
 import type { StagedKind } from "../ports/resource_store.ts";
 import { SILENCE_URGENT_FOR_MS } from "./outages.ts";

@@ -13,7 +13,7 @@ import { deviceId } from "../../contracts/core/formats.ts";
 import type { ContainerPath } from "../../contracts/containers/logs.ts";
 import { containerName } from "../../contracts/containers/podman_workload.ts";
 import type { RestartTarget } from "../../contracts/history/restart.ts";
-import { hostNameHint, withHostName } from "../../fleet/devices/search.ts";
+import { hostNameHint, withHostName } from "../../fleet/devices/listing/search.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";

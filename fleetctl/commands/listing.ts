@@ -6,8 +6,8 @@
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { labelsMatch } from "../../contracts/resources/placement.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import { livenessColumns, loadLiveness } from "../../fleet/devices/kind.ts";
-import { hostNameHint } from "../../fleet/devices/search.ts";
+import { livenessColumns, loadLiveness } from "../../fleet/devices/listing/kind.ts";
+import { hostNameHint } from "../../fleet/devices/listing/search.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { type KindDefinition, type Labels, LABELS_COLUMN, type ResourceRow } from "../../fleet/resources/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
@@ -21,7 +21,7 @@ import { jsonPrinter, nameLines, type OutputFormat, yamlStream } from "../render
 import { type Layout, renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
-import { hostAndSiteColumns, siteColumn, sortedBySiteAndHost } from "../../fleet/devices/familiar_names.ts";
+import { hostAndSiteColumns, siteColumn, sortedBySiteAndHost } from "../../fleet/devices/listing/familiar_names.ts";
 
 /** Whether a resource's labels match a selector. A missing resource matches only the empty selector. */
 export function isSelected(resource: Pick<Device, "metadata"> | undefined, selector: Labels): boolean {

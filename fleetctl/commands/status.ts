@@ -18,7 +18,7 @@ import { wrapAfterPrefix } from "../render/wrap.ts";
 import { type Layout } from "../render/table.ts";
 import { outputOption, type OutputOptions } from "../arguments.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
-import { withFamiliarNames } from "../../fleet/devices/familiar_names.ts";
+import { withFamiliarNames } from "../../fleet/devices/listing/familiar_names.ts";
 
 const HELP = `
 Exits with ${EXIT.urgent} if a problem is urgent, and with 0 if there are no problems or all of them can wait.

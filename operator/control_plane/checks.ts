@@ -12,7 +12,7 @@ import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { readBackupRecord, readBackupStamp } from "../../fleet/access/backup_record.ts";
 import { isLost } from "../../fleet/access/control_plane.ts";
 import { ALARM_NAMES_MAX, type AlarmOf, type Missing } from "../../fleet/ports/alarms.ts";
-import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../fleet/devices/advice.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../fleet/devices/advice/advice.ts";
 import { CALLOUT_HEARTBEAT_KEY, CALLOUT_HEARTBEAT_MS } from "../../fleet/logins/records.ts";
 import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { EventLoopSlice } from "../../lib/async.ts";

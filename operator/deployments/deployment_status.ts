@@ -9,7 +9,7 @@ import { workloadProblems } from "../../contracts/containers/workload_rules.ts";
 import type { RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { type ConditionInput, nextConditions, stalledCondition } from "../../fleet/resources/conditions.ts";
 import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
-import type { DeviceState } from "../../fleet/devices/device_state.ts";
+import type { DeviceState } from "../../fleet/devices/health/device_state.ts";
 import { nextLastOutage } from "../../fleet/liveness/downtime.ts";
 import { isDeploymentOut } from "../../fleet/status/outages.ts";
 import { removalConditions } from "../../fleet/deployments/removal_advice.ts";

@@ -14,7 +14,7 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import { roundRecord, versionedDeployment } from "../../fleet/deployments/deployment_history.ts";
 import { wasPlaced } from "../../fleet/deployments/removal.ts";
 import { changedImagesOf } from "../../fleet/deployments/staged_deployment.ts";
-import { type DeviceState, deviceStateAt } from "../../fleet/devices/device_state.ts";
+import { type DeviceState, deviceStateAt } from "../../fleet/devices/health/device_state.ts";
 import { bestStateOf } from "../../fleet/status/outages.ts";
 import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";

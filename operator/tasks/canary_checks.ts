@@ -7,7 +7,7 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeploymentBaseline } from "../../contracts/tasks/task_run.ts";
-import { isSilent } from "../../fleet/devices/health.ts";
+import { isSilent } from "../../fleet/devices/health/health.ts";
 import { bootNumber } from "../../fleet/devices/shared_id.ts";
 import type { TaskPlan } from "../../fleet/ports/fleet_access.ts";
 import {

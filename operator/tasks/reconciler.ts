@@ -11,7 +11,7 @@
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { isTerminalRun, type TaskRun, type TaskRunReason, type TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
-import { heldCanaryText } from "../../fleet/devices/settings.ts";
+import { heldCanaryText } from "../../fleet/devices/health/settings.ts";
 import { joined, someNames } from "../../fleet/display/format.ts";
 import type { TaskPlan } from "../../fleet/ports/fleet_access.ts";
 import type { StoreWrite } from "../../fleet/ports/resource_store.ts";

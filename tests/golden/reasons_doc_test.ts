@@ -14,7 +14,7 @@ import { LEFT_OUT_REASONS, TASK_RUN_REASONS } from "../../contracts/tasks/task_r
 import { SKIP_REASONS } from "../../contracts/tasks/task_schedule.ts";
 import { UPDATER_FAILURES } from "../../contracts/updater/ledger.ts";
 import { SYSTEM_UPGRADE_REASONS } from "../../contracts/updater/system_upgrade.ts";
-import { PROBLEM_RECORDS } from "../../fleet/devices/problems.ts";
+import { PROBLEM_RECORDS } from "../../fleet/devices/advice/problems.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { CONDITION_REASONS } from "../../fleet/resources/conditions.ts";
 import { KEY_REFUSAL_REASONS, REFUSAL_REASONS } from "../../operator/callout/verify_token.ts";

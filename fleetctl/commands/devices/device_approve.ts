@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import { defined } from "../../../contracts/core/defined.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
-import { hostColumn, machineColumns } from "../../../fleet/devices/inventory.ts";
+import { hostColumn, machineColumns } from "../../../fleet/devices/listing/inventory.ts";
 import type { Column } from "../../../fleet/display/blocks.ts";
 import { ageOf } from "../../../fleet/display/format.ts";
 import type { Labels } from "../../../fleet/resources/kind.ts";

@@ -8,7 +8,7 @@
  */
 import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
 import { type Device, DEVICE_ID_LABEL } from "../../../contracts/membership/device_resource.ts";
-import { hostNameHint } from "../../../fleet/devices/search.ts";
+import { hostNameHint } from "../../../fleet/devices/listing/search.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { overdueLiveness, staleAtMs } from "../../../fleet/liveness/liveness.ts";
 import {

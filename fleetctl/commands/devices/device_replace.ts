@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import { defined } from "../../../contracts/core/defined.ts";
 import { type Device, DEVICE_ID_LABEL } from "../../../contracts/membership/device_resource.ts";
-import { hostNameHint } from "../../../fleet/devices/search.ts";
+import { hostNameHint } from "../../../fleet/devices/listing/search.ts";
 import { joined } from "../../../fleet/display/format.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { isPlacedOn } from "../../../fleet/resources/placement.ts";

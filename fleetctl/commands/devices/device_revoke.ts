@@ -9,7 +9,7 @@ import { reasonText } from "../../../contracts/devices/device.ts";
 import type { Device } from "../../../contracts/membership/device_resource.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { storeName } from "../../../fleet/access/open_store.ts";
-import { hostNameHint } from "../../../fleet/devices/search.ts";
+import { hostNameHint } from "../../../fleet/devices/listing/search.ts";
 import type { Column } from "../../../fleet/display/blocks.ts";
 import { ageOf, counted, someNames } from "../../../fleet/display/format.ts";
 import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";

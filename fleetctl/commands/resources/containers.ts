@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../../contracts/membership/device_resource.ts";
-import { CONTAINER_COLUMNS, containersOf, type DeviceContainer } from "../../../fleet/devices/containers.ts";
+import { CONTAINER_COLUMNS, containersOf, type DeviceContainer } from "../../../fleet/devices/listing/containers.ts";
 import type { Column } from "../../../fleet/display/blocks.ts";
 import type { TableOptions } from "../../arguments.ts";
 import { byName } from "../../changes/plan.ts";

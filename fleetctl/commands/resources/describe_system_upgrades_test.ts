@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, planChunkKey, runKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../../contracts/updater/system_upgrade.ts";
-import { SYSTEM_UPGRADES_LISTED_MAX } from "../../../fleet/devices/sections.ts";
+import { SYSTEM_UPGRADES_LISTED_MAX } from "../../../fleet/devices/description/sections.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";

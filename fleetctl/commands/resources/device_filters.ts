@@ -7,7 +7,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import type { Device } from "../../../contracts/membership/device_resource.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { version } from "../../../contracts/core/formats.ts";
-import { tooOldForInventory } from "../../../fleet/devices/inventory.ts";
+import { tooOldForInventory } from "../../../fleet/devices/listing/inventory.ts";
 import {
   answerPackageQuery,
   PACKAGE_QUERY_FORM,
@@ -15,9 +15,9 @@ import {
   type PackageQuery,
   parsePackageQuery,
   whyUnanswerable,
-} from "../../../fleet/devices/packages.ts";
-import { isUnpatchedSince } from "../../../fleet/devices/patching.ts";
-import { deviceSearch, imageUsers } from "../../../fleet/devices/search.ts";
+} from "../../../fleet/devices/listing/packages.ts";
+import { isUnpatchedSince } from "../../../fleet/devices/listing/patching.ts";
+import { deviceSearch, imageUsers } from "../../../fleet/devices/listing/search.ts";
 import { counted, toKebabCase } from "../../../fleet/display/format.ts";
 import { parseSpanSeconds } from "../../../lib/time_span.ts";
 import { collectGroups, decodeArgument } from "../../arguments.ts";

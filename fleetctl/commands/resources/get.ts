@@ -5,7 +5,7 @@
  */
 import { type Command, Option } from "commander";
 import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
-import { type PackageMatches, withPackageColumn } from "../../../fleet/devices/packages.ts";
+import { type PackageMatches, withPackageColumn } from "../../../fleet/devices/listing/packages.ts";
 import { type Column, toned } from "../../../fleet/display/blocks.ts";
 import type { ResourceRow } from "../../../fleet/resources/kind.ts";
 import { KINDS, kindsText, qualifiedName } from "../../../fleet/kinds/registry.ts";
@@ -45,7 +45,7 @@ import {
 } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { watchCommand } from "./watch.ts";
-import { sortedBySiteAndHost } from "../../../fleet/devices/familiar_names.ts";
+import { sortedBySiteAndHost } from "../../../fleet/devices/listing/familiar_names.ts";
 
 const HELP = `
 Examples:

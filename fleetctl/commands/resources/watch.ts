@@ -26,7 +26,7 @@ import {
 } from "../../arguments.ts";
 import { asDevice, isSelected, tableColumns, tableLayout, tableRows } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { sortedBySiteAndHost } from "../../../fleet/devices/familiar_names.ts";
+import { sortedBySiteAndHost } from "../../../fleet/devices/listing/familiar_names.ts";
 
 const HELP = `
 Examples:

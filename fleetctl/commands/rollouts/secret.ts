@@ -10,7 +10,7 @@ import { deviceId, groupName } from "../../../contracts/core/formats.ts";
 import { registryHost, registryOf, registryUser, secretName } from "../../../contracts/containers/secrets.ts";
 import type { SecretRef, SecretValue, StoredSecret } from "../../../contracts/history/stored_secret.ts";
 import { isOnHold } from "../../../fleet/devices/holds.ts";
-import { hostNameHint } from "../../../fleet/devices/search.ts";
+import { hostNameHint } from "../../../fleet/devices/listing/search.ts";
 import { type Column, numberColumn, optional } from "../../../fleet/display/blocks.ts";
 import { ageOf } from "../../../fleet/display/format.ts";
 import { offlineTargetsText } from "../../../fleet/kinds/staged.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { assert, assertEquals, assertMatch } from "@std/assert";
-import { DEVICE_PROBLEMS } from "../../../fleet/devices/health.ts";
+import { DEVICE_PROBLEMS } from "../../../fleet/devices/health/health.ts";
 import { FINDING_CODES, type FindingCode } from "../../../fleet/status/finding.ts";
 import { URGENT_CODES } from "../../../testing/fleetctl/checked_report.ts";
 import { RULES } from "../../../testing/servers/prometheus/promtool.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { FLEET_SILENT_PERCENT } from "../../../fleet/status/outages.ts";
-import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../../fleet/devices/advice.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../../fleet/devices/advice/advice.ts";
 import { URGENT_DEVICES_MIN } from "../../../fleet/rollout/tally.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "../../../fleet/status/control_plane_findings.ts";
 import {
