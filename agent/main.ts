@@ -167,7 +167,8 @@ function engineOf(
   const downloads = { folder, userFiles, clock: systemClock, log, onPullEnded: trimMemory };
   // A Podman behind a custom socket may be unable to read the agent's files.
   const hostsFolder = config.podman?.socket === undefined ? `${config.paths.agentStateDirectory}/hosts` : undefined;
-  return new PodmanEngine(socket, { ...config.podman, ...parts, downloads, hostsFolder });
+  const transferFolder = `${config.paths.agentStateDirectory}/transfer`;
+  return new PodmanEngine(socket, { ...config.podman, ...parts, downloads, hostsFolder, transferFolder });
 }
 
 function formerIdsOf({ deviceId, paths, podman, root }: AgentConfig, log: Logger): Promise<FormerIds> {

@@ -98,7 +98,8 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
         loops.start(started.heartbeats);
         // Logs and support are served before READY, because an administrator needs them to see why a start is stuck.
         loops.start({ run: async (ending) => await ports.logs?.serve(started.bus, ending) });
-        loops.start({ run: async (ending) => await ports.supportService?.serve(started.bus, ending) });
+        const transfers = started.workloads?.transfers;
+        loops.start({ run: async (ending) => await ports.supportService?.serve(started.bus, ending, transfers) });
       },
       onPodmanWait: ({ upgrades }) => loops.start(upgrades),
     }, signal).catch((error) => reportStartupFailure(reporter, signal, error, visible));

@@ -31,6 +31,7 @@
 import type { ContainerContent, ContentVolume } from "../../contracts/containers/container_content.ts";
 import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
+import type { VolumeTransfers } from "./transfer/port.ts";
 
 /** The phase of a container's life cycle. Any other engine state, such as paused or stopping, is `other`. */
 export type ContainerPhase = "created" | "running" | "exited" | "other";
@@ -240,6 +241,7 @@ export interface ContainerEngine {
   readonly addresses: Addresses;
   readonly secretStore: SecretStore;
   readonly checkouts: Checkouts;
+  readonly transfers: VolumeTransfers;
   /** Where the engine keeps its files. Undefined until the engine has reported the folder. */
   readonly storageFolder: string | undefined;
   /** Returns the engine's version. Also serves as a reachability check. */

@@ -1,5 +1,5 @@
 /**
- * Serves `fleetctl exec` and `fleetctl port-forward`, as far as root on the device allows them.
+ * Serves `fleetctl exec`, `port-forward` and `volume`, as far as root on the device allows them.
  *
  * A request only opens a stream, and the stream's first message says what to do. So a request that arrives late or
  * twice runs nothing: its client has gone, or has already sent that message.
@@ -21,6 +21,7 @@ import { refusalFrame, Stream, StreamEnded } from "../../lib/bus/stream/stream.t
 import { HANG_UP_MS } from "../podman/exec/port.ts";
 import { readPermissions } from "./permissions_file.ts";
 import { closeAfter, type CommandPorts, runCommand } from "./remote_command.ts";
+import { serveTransfer, type Transfers } from "./volume_stream.ts";
 
 /** Maximum number of forwarded connections. A browser's tab opens up to seven, and a database pool often ten. */
 export const FORWARDS_MAX = 32;
@@ -35,6 +36,7 @@ export const MONITOR_MINUTES = 5;
 export const RECENT_COMMANDS_MAX = 200;
 
 const STOPPING = "the device's agent is stopping";
+const NO_CONTAINERS = "it runs no containers, because Podman is not enabled (install.sh --podman)";
 const FULL = `the device has ${STREAMS_MAX} open commands and connections, which is its limit; close one of them`;
 const FORWARDS_FULL = `the device has ${FORWARDS_MAX} forwarded connections, which is its limit; close one of them`;
 const TOO_OFTEN = `the device has run ${RECENT_COMMANDS_MAX} commands in ${MONITOR_MINUTES} minutes, ` +
@@ -56,6 +58,7 @@ export class SupportService {
   readonly #sessions = new Map<string, Promise<void>>();
   readonly #requests = new Map<Stream, SupportRequest>();
   #sessionsEnded = Promise.resolve();
+  #transfers: Transfers | undefined;
   #forwards = 0;
   #recentCommandsAtMs: number[] = [];
 
@@ -81,8 +84,11 @@ export class SupportService {
   /**
    * Serves requests until the signal aborts, and then ends the open commands. Never fails, because a device works
    * without this service.
+   *
+   * @param transfers Absent if the agent manages no containers
    */
-  async serve(bus: Pick<Bus, "openChannel" | "serve">, signal: AbortSignal): Promise<void> {
+  async serve(bus: Pick<Bus, "openChannel" | "serve">, signal: AbortSignal, transfers?: Transfers): Promise<void> {
+    this.#transfers = transfers;
     const { clock, deviceId, log } = this.#options;
     const openChannel = bus.openChannel?.bind(bus);
     if (openChannel === undefined) return;
@@ -126,13 +132,15 @@ export class SupportService {
     }
   }
 
-  async #carryOut({ dryRun, exec, port }: SupportRequest, stream: Stream): Promise<void> {
+  async #carryOut({ dryRun = false, exec, port, volumes }: SupportRequest, stream: Stream): Promise<void> {
     const { containers, log } = this.#options;
+    if (volumes !== undefined) {
+      if (this.#transfers === undefined) throw new StreamEnded("NotFound", NO_CONTAINERS);
+      return await serveTransfer(volumes, dryRun, stream, this.#transfers);
+    }
     if (dryRun) return await stream.finish("end");
     if (exec !== undefined) {
-      if (containers === null) {
-        throw new StreamEnded("NotFound", "it runs no containers, because Podman is not enabled (install.sh --podman)");
-      }
+      if (containers === null) throw new StreamEnded("NotFound", NO_CONTAINERS);
       this.#admitCommand();
       // The command is not logged, because its arguments may contain a password.
       log.info("running a remote command", { deployment: exec.deployment, container: exec.container });

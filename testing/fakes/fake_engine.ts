@@ -23,6 +23,7 @@ import { FakeAddresses } from "./fake_addresses.ts";
 import { FakeCheckoutStorage } from "./fake_checkout_storage.ts";
 import { FakeClock } from "./fake_clock.ts";
 import { FakeNetworking } from "./fake_networking.ts";
+import { FakeTransfers } from "./fake_transfers.ts";
 
 interface Made {
   readonly spec: ContainerSpec;
@@ -85,6 +86,18 @@ export class FakeEngine implements ContainerEngine {
       .map(({ spec }) => spec.labels[LABELS.deploymentId])
   );
   checkouts = this.#newCheckouts();
+  readonly transfers: FakeTransfers = new FakeTransfers({
+    volumes: this.volumes,
+    files: this.volumeFiles,
+    shippedFiles: (volume) => this.checkouts.shippedFiles(volume),
+    usersOf: (names) =>
+      this.all.filter(({ id, phase }) =>
+        (phase === "running" || phase === "other") &&
+        this.specOf(id).volumes.some(({ source }) => names.includes(source))
+      ),
+    freeBytes: () => this.free,
+    call: (what) => this.#call(what),
+  });
   /** The paths of each image's `VOLUME`s. By default an image of a registry has `/anonymous`. */
   readonly declared = new Map<string, readonly string[]>();
   /** The layer of each image. By default it has its own. */

@@ -26,6 +26,10 @@ export interface FileEdit {
   readonly volumes?: readonly string[];
   /** The path of a file or folder on the device. It is mounted at `/file` for the script. */
   readonly file?: string;
+  /** The path of a second folder on the device, which the script finds at `/exchange`. */
+  readonly exchange?: string;
+  /** Kills the script. */
+  readonly signal?: AbortSignal;
   /** Additional fields of Podman's create request, such as a network namespace to join. */
   readonly settings?: Readonly<Record<string, unknown>>;
   /** How long each request may take, the wait for the script among them, in ms. Defaults to the API's limit. */
@@ -35,12 +39,15 @@ export interface FileEdit {
 export class FileEditor {
   readonly #api: PodmanApi;
   readonly #machineRoot: string;
+  readonly #name: string;
   readonly #container: ScratchContainer;
 
-  constructor(api: PodmanApi, machineRoot: string) {
+  /** @param name The name of the container. Editors with different names can run at the same time */
+  constructor(api: PodmanApi, machineRoot: string, name = EDITOR) {
     this.#api = api;
     this.#machineRoot = machineRoot;
-    this.#container = new ScratchContainer(api, EDITOR, { hasVolume: true });
+    this.#name = name;
+    this.#container = new ScratchContainer(api, name, { hasVolume: true });
   }
 
   /**
@@ -49,16 +56,20 @@ export class FileEditor {
    * @throws `E_ENGINE_*` if Podman or the script fails
    */
   run(what: string, edit: FileEdit): Promise<void> {
+    const name = this.#name;
+    const limit = defined({ timeoutMs: edit.timeoutMs });
     const post = (path: string, status: number, body?: unknown) =>
-      this.#api.expect({ what, method: "POST", path, body, ...defined({ timeoutMs: edit.timeoutMs }) }, [status]);
+      this.#api.expect({ what, method: "POST", path, body, ...limit }, [status]);
     return this.#container.use(what, async (path) => {
-      const root = await post("/libpod/volumes/create", 201, { Name: EDITOR });
+      const root = await post("/libpod/volumes/create", 201, { Name: name });
       const { Mountpoint } = decodeAnswer(what, object({ Mountpoint: anyString }), root);
       await post("/libpod/containers/create", 201, this.#spec(Mountpoint, edit));
       await post(`${path}/start`, 204);
-      const code = (await post(`${path}/wait`, 200)).body.trim();
+      // Only the wait is abandoned. Podman would carry out any other request after the container's removal.
+      const wait = { what, method: "POST", path: `${path}/wait`, ...limit } as const;
+      const code = (await this.#api.expect(wait, [200], edit.signal)).body.trim();
       if (code === `${DISK_FULL_EXIT_CODE}`) throw new DiskFullError(`Cannot ${what}: no space left on device`);
-      if (code !== "0") throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: ${EDITOR} exited with code ${code}`);
+      if (code !== "0") throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: ${name} exited with code ${code}`);
     });
   }
 
@@ -67,12 +78,15 @@ export class FileEditor {
     return this.#container.use(what, () => Promise.resolve());
   }
 
-  #spec(rootfs: string, { args = [], file, script, settings, volumes = [] }: FileEdit): Record<string, unknown> {
+  #spec(rootfs: string, edit: FileEdit): Record<string, unknown> {
+    const { args = [], exchange, file, script, settings, volumes = [] } = edit;
     const mounts = PROGRAM_FOLDERS.filter((folder) => existsSync(this.#machineRoot + folder))
       .map((source) => ({ type: "bind", source, destination: source, options: ["rbind", "ro"] }));
-    if (file !== undefined) mounts.push({ type: "bind", source: file, destination: "/file", options: ["rbind", "rw"] });
+    for (const [destination, source] of Object.entries({ "/file": file, "/exchange": exchange })) {
+      if (source !== undefined) mounts.push({ type: "bind", source, destination, options: ["rbind", "rw"] });
+    }
     return {
-      name: EDITOR,
+      name: this.#name,
       rootfs,
       command: ["/bin/sh", "-c", script, "sh", ...args],
       env: { PATH: "/usr/bin:/bin:/usr/sbin" },

@@ -9,13 +9,13 @@ import { posix } from "node:path";
 import { savedEditsVolume } from "../../../contracts/containers/checkout.ts";
 import { GZIP_FILE_MAX_BYTES } from "../../../contracts/containers/container_settings.ts";
 import { OWN_LABEL_PREFIX } from "../../../contracts/containers/podman_workload.ts";
-import { list, map, nullable, object, optional } from "../../../contracts/core/codec.ts";
+import { list, object } from "../../../contracts/core/codec.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { ContainerFile } from "../../../lib/packed_files.ts";
 import type { FileEdit, FileEditor } from "../api/file_editor.ts";
-import { anyString } from "../api/podman_answers.ts";
-import { decodeAnswer, type PodmanApi } from "../api/podman_api.ts";
+import type { PodmanApi } from "../api/podman_api.ts";
 import { ScratchContainer } from "../api/scratch_container.ts";
+import { ensurePlainVolume, inspectVolume } from "../api/volume_requests.ts";
 import type { ContainerFiles } from "../containers/container_files.ts";
 import { engineReference } from "../containers/spec_generator.ts";
 import type { Room } from "../disk/disk_space.ts";
@@ -38,12 +38,6 @@ const SCRIPT_MAX_MS = 15 * 60_000;
  * may have to create a folder for each file.
  */
 const RETURN_ROOM: Room = { bytes: 8 * 1_024 * 1_024, inodes: 448 };
-
-const inspectedVolume = object({
-  Mountpoint: anyString,
-  Driver: optional(anyString),
-  Options: optional(nullable(map(anyString, anyString, 64))),
-});
 
 interface PodmanParts {
   readonly api: PodmanApi;
@@ -72,7 +66,7 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
   }
 
   async readRecord(volume: string): Promise<string | undefined> {
-    const found = await this.#inspect(volume);
+    const found = await inspectVolume(this.#parts.api, whatOf(volume), volume);
     const state = found && stateBeside(found.Mountpoint);
     if (state === undefined || !existsSync(this.#parts.machineRoot + state)) return undefined;
     if (this.#mayHaveLeftover) await this.#parts.editor.endLeftover(whatOf(volume));
@@ -177,23 +171,16 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
 
   async #areasOf(volume: string): Promise<Areas> {
     const data = await this.#ensure(volume);
+    // A checkout would write a new record where the recovery of that import has to put one.
+    if (!existsSync(this.#parts.machineRoot + data)) {
+      throw engineError("E_ENGINE_REFUSED", `Cannot ${whatOf(volume)}: its data is missing, as during an import`);
+    }
     return { data, saved: await this.#ensure(savedEditsVolume(volume)), state: stateBeside(data) };
   }
 
   /** Creates a volume if it is missing, and returns the path of its data. */
-  async #ensure(volume: string): Promise<string> {
-    const what = whatOf(volume);
-    const request = { what, method: "POST", path: "/libpod/volumes/create", body: { Name: volume } } as const;
-    const { Driver = "local", Mountpoint, Options } = await this.#inspect(volume) ??
-      decodeAnswer(what, inspectedVolume, await this.#parts.api.expect(request, [201]));
-    if (Driver === "local" && Options?.device === undefined) return Mountpoint;
-    throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: the volume has a driver or a file system of its own`);
-  }
-
-  async #inspect(volume: string) {
-    const request = { what: whatOf(volume), method: "GET", path: `/libpod/volumes/${volume}/json` } as const;
-    const answer = await this.#parts.api.expect(request, [200, 404]);
-    return answer.status === 404 ? undefined : decodeAnswer(request.what, inspectedVolume, answer);
+  #ensure(volume: string): Promise<string> {
+    return ensurePlainVolume(this.#parts.api, whatOf(volume), volume);
   }
 }
 

@@ -18,6 +18,7 @@ import {
 } from "../../../contracts/core/codec.ts";
 import { canonicalDigest, sha256Hex } from "../../../contracts/core/digest.ts";
 import { instant } from "../../../contracts/core/formats.ts";
+import type { ShippedFiles } from "../../../contracts/support/volume_archive.ts";
 import { bytesOf, type ContainerFile } from "../../../lib/packed_files.ts";
 import { decodeStoredRecord } from "../stored_record.ts";
 import type { Found, Location } from "./storage.ts";
@@ -130,6 +131,14 @@ export function firstRecord(deploymentId: string, root: Found | undefined): Chec
   const lacksOwner = root?.kind === "folder" && root.files === 0 && root.owner === ROOT_OWNER;
   const empty = { tree: {}, treeId: NO_CHECKOUT, restored: {}, lastNumber: 0, history: [], expired: [] };
   return { schema: 1, deploymentId, owners: [ROOT_OWNER], lacksOwner, ...empty };
+}
+
+/**
+ * The record of an imported volume. It has no history, whose paths an archive could otherwise get deleted. It belongs to
+ * no deployment, so whichever checks the volume out next updates the archive's files to its own.
+ */
+export function importedRecord({ owners, tree }: ShippedFiles): CheckoutRecord {
+  return { ...firstRecord("imported", undefined), tree, treeId: idOf(tree), owners };
 }
 
 /**

@@ -5,12 +5,13 @@
  * @module
  */
 import { isFleetError } from "../../../contracts/core/errors.ts";
-import { pause } from "../../../lib/async.ts";
+import type { ShippedFiles } from "../../../contracts/support/volume_archive.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { Mutex } from "../../../lib/mutex.ts";
 import { checkoutFilesOf } from "../../../lib/packed_files.ts";
 import { engineError, ignoreRefusal } from "../engine_error.ts";
 import type { CheckoutRequest, Checkouts, SavedEdit } from "../port.ts";
+import { withProgress } from "../with_progress.ts";
 import { afterInterruption, evidenceOf, formerContents, savedEditsOf } from "./history.ts";
 import { foldersOf, type Goal, isReached, making, needsImageOwner, planCheckout, recording } from "./plan_checkout.ts";
 import { locationsToSurvey } from "./plan_steps.ts";
@@ -26,9 +27,6 @@ import {
 } from "./record.ts";
 import type { CheckoutStorage, Operation } from "./storage.ts";
 
-/** How often a checkout reports that it is still at work, in ms. */
-const PROGRESS_MS = 10_000;
-
 export class VolumeCheckouts implements Checkouts {
   readonly #storage: CheckoutStorage;
   readonly #clock: Clock;
@@ -42,18 +40,8 @@ export class VolumeCheckouts implements Checkouts {
     this.#clock = clock;
   }
 
-  async apply(request: CheckoutRequest, onProgress = () => {}): Promise<void> {
-    const ended = new AbortController();
-    const reporting = this.#reportProgress(onProgress, ended.signal);
-    await Promise.all([this.#apply(request).finally(() => ended.abort()), reporting]);
-  }
-
-  /** Every request to Podman has a time limit, so these reports cannot hide a hang for ever. */
-  async #reportProgress(onProgress: () => void, ended: AbortSignal): Promise<void> {
-    while (!ended.aborted) {
-      await pause(this.#clock, PROGRESS_MS, ended);
-      onProgress();
-    }
+  apply(request: CheckoutRequest, onProgress = () => {}): Promise<void> {
+    return withProgress(this.#clock, onProgress, () => this.#apply(request));
   }
 
   async #apply(request: CheckoutRequest): Promise<void> {
@@ -126,6 +114,13 @@ export class VolumeCheckouts implements Checkouts {
   savedEdits(volume: string, deploymentId: string): SavedEdit[] {
     const record = this.#records.get(volume);
     return record?.deploymentId === deploymentId ? savedEditsOf(volume, record) : [];
+  }
+
+  /** What an archive must know of a volume's checkout. Undefined if the volume has none. */
+  async shippedFiles(volume: string): Promise<ShippedFiles | undefined> {
+    const record = parseRecord(await this.#storage.readRecord(volume));
+    if (record === undefined || record.treeId === NO_CHECKOUT) return undefined;
+    return { tree: record.tree, owners: record.owners };
   }
 
   /** The paths in a volume that hold shipped files, or are about to. */

@@ -65,6 +65,7 @@ import {
   type StorageLocation,
   syncStorage,
 } from "../disk/podman_storage.ts";
+import { PodmanTransfers } from "../transfer/podman_transfers.ts";
 import { LateMounts } from "../volumes/late_mounts.ts";
 import { PodmanVolumes } from "../volumes/podman_volumes.ts";
 import type {
@@ -131,6 +132,8 @@ interface PodmanEngineOptions {
   readonly downloads?: DownloadSettings | undefined;
   /** The folder for the versions of the device's `/etc/hosts` that lack the names of services. */
   readonly hostsFolder?: string | undefined;
+  /** The folder through which archives of volumes pass. Podman must be able to mount it. */
+  readonly transferFolder?: string | undefined;
   /** Keeps some disk space in reserve, and frees it when the disk is full. If omitted, no space is reserved. */
   readonly loans?: ReserveLoans | undefined;
   /**
@@ -154,6 +157,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly networking: PodmanNetworking;
   readonly addresses: PodmanAddresses;
   readonly checkouts: VolumeCheckouts;
+  readonly transfers: PodmanTransfers;
   readonly #api: PodmanApi;
   readonly #volumes: PodmanVolumes;
   readonly #lateMounts: LateMounts;
@@ -217,6 +221,13 @@ export class PodmanEngine implements ContainerEngine {
       machineRoot: this.#machineRoot,
     });
     this.checkouts = new VolumeCheckouts(storage, systemClock);
+    this.transfers = new PodmanTransfers({
+      api: this.#api,
+      checkouts: this.checkouts,
+      withRoom: (step) => this.withRoom(step),
+      folder: options.transferFolder,
+      machineRoot: this.#machineRoot,
+    });
     this.#volumes = new PodmanVolumes(this.#api, editor, this.checkouts, this.#machineRoot);
     this.#resuming = options.downloads && new ResumingPull(options.downloads, {
       api: this.#api,

@@ -13,6 +13,7 @@ import { rehearsalOf, successorName } from "../container_labels.ts";
 import { type FormerIds, listOwn } from "../former_ids.ts";
 import { BACKOFF_MIN_MS, LOOP_RESTARTS_MIN } from "../observe/restart_counts.ts";
 import { withMemoryNote } from "../out_of_memory.ts";
+import { MIGRATION_WAIT_MS } from "../plan/deployment_record.ts";
 import { type ChangePlan, type Incoming, type Outgoing, pullKeyOf } from "../plan/plan_change.ts";
 import type { Problem } from "../plan/plan_containers.ts";
 import { hasEnded, onlyRemoves, type SlotPlan } from "../plan/plan_slots.ts";
@@ -34,8 +35,6 @@ import {
   WORKLOAD_SETTLE_MS,
 } from "./apply_steps.ts";
 
-/** How long a trial waits for a job or a migration, in ms. A hung job must not keep the service down for ever. */
-const MIGRATION_WAIT_MS = 60 * 60_000;
 /**
  * The maximum number of tries to remove a stopped container. A try can fail because Podman is restarting the container
  * at that moment.

@@ -17,7 +17,7 @@ export type AnnounceStop = (stop: PlannedStop) => Promise<boolean>;
 
 interface StopListeners {
   readonly downtimes: Pick<PlannedDowntimes, "begin">;
-  readonly restarts: Pick<RestartCounts, "forgiveCrashes" | "ignoreNextStart">;
+  readonly restarts: Pick<RestartCounts, "forgiveCrashes" | "ignoreNextStart" | "noteExcusedExit">;
   /** Keeps the deployment's status at `ready` until its containers are back. */
   readonly keepReady: (deploymentId: string) => void;
   /** Changes and saves a deployment's record, and returns whether the record is on disk. */
@@ -29,9 +29,11 @@ interface StopListeners {
 
 export function stopAnnouncer({ downtimes, keepReady, restarts, updateRecord }: StopListeners): AnnounceStop {
   return async (stop) => {
-    const { amendRecord, deploymentId, forgivesCrashes, interruption, staysReady, stopped } = effectsOf(stop);
+    const effects = effectsOf(stop);
+    const { amendRecord, deploymentId, forgivesCrashes, interruption, restartsSoak, staysReady, stopped } = effects;
     for (const { id } of stopped) restarts.ignoreNextStart(id);
     if (forgivesCrashes) restarts.forgiveCrashes(deploymentId);
+    if (restartsSoak) restarts.noteExcusedExit(deploymentId);
     downtimes.begin(deploymentId, interruption);
     if (staysReady) keepReady(deploymentId);
     // The record comes last, so that its write saves the downtime too.

@@ -39,6 +39,7 @@ import { OutdatedContainers } from "../remedies/outdated_containers.ts";
 import { RequestedRestarts } from "../remedies/requested_restarts.ts";
 import { Comebacks } from "../report/comebacks.ts";
 import type { StatusPublisher } from "../report/status_publisher.ts";
+import { RequestedTransfers } from "../transfers/requested_transfers.ts";
 
 export interface WorkloadLoopOptions {
   readonly deviceId: string;
@@ -139,5 +140,9 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
     outdated: new OutdatedContainers(clock, upkeepAttempts, requestedRestarts, options.log),
   };
 
-  return { ...options, lookAgainIn, save, ...observing, ...fetching, ...acting, ...remedies, comebacks };
+  const { serverNowMs = () => clock.nowMs() } = options;
+  const transferParts = { announceStop, changes, lookAgainIn, restarts, serverNowMs, survey, wake };
+  const transfers = new RequestedTransfers({ ...options, ...transferParts });
+
+  return { ...options, lookAgainIn, save, ...observing, ...fetching, ...acting, ...remedies, comebacks, transfers };
 }

@@ -20,7 +20,7 @@ import { planRecords } from "../plan/plan_records.ts";
 import { withoutReruns } from "../plan/plan_reruns.ts";
 import { type DamageFacts, type SlotPlan, withoutRepairs } from "../plan/plan_slots.ts";
 import { tendReruns } from "../remedies/job_reruns.ts";
-import { report } from "../report/report_plan.ts";
+import { report, servingView } from "../report/report_plan.ts";
 import type { LoopParts } from "./loop_parts.ts";
 
 /** When the container loop runs again: immediately, or after the next event or timer. */
@@ -43,6 +43,7 @@ export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<Ne
   // Report the status before the cleanup, because the cleanup can be slow and changes no status.
   report(plan, parts);
   await parts.cleanup.run(plan);
+  await parts.transfers.cleanUp(plan);
   return "when-due";
 }
 
@@ -57,6 +58,8 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   const trials = new Map(changes.trials);
   const containers = await listContainers(parts, signal);
   if (containers === null) return null;
+  // An interrupted import may have left volumes without their data and their checkouts' records.
+  await parts.transfers.recover();
   await parts.engine.checkouts.load([...changes.records.values()].flatMap(namedVolumesOf));
   // Listing the containers may have revealed new anonymous volumes. Their names are saved before any container is
   // removed, so that its replacement can still inherit them.
@@ -172,10 +175,11 @@ function releaseUnwanted(plan: PassPlan, { changes, identities, survey, volumes 
  * @returns whether a container may have changed
  */
 async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
-  const { crashLoops, lateDns, misplaced, outdated, requestedRestarts } = parts;
+  const { crashLoops, lateDns, misplaced, outdated, requestedRestarts, transfers } = parts;
   // Addresses come first. Otherwise a restarted client could look up an address that is about to change.
   if (await misplaced.tend(plan.upkeep)) return true;
   if (await requestedRestarts.tend(plan.upkeep, parts)) return true;
+  if (await transfers.tend(plan, parts, (id) => servingView(id, plan, parts))) return true;
   if (await tendReruns(plan, parts)) return true;
   if (await crashLoops.tend(plan.upkeep)) return true;
   if (await lateDns.tend(plan.containers)) return true;

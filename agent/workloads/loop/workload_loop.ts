@@ -13,6 +13,7 @@ import { WakeUp } from "../../../lib/async.ts";
 import { LOOP_IDLE_MS } from "../../config.ts";
 import { type Applied, WORKLOAD_SETTLE_MS } from "../act/apply_steps.ts";
 import { KEPT_WORKLOADS_SCHEMA, type KeptRestarts, type KeptWorkloads } from "../kept_workloads.ts";
+import type { RequestedTransfers } from "../transfers/requested_transfers.ts";
 import { createParts, type LoopParts, type WorkloadLoopOptions } from "./loop_parts.ts";
 import { runPass } from "./pass.ts";
 
@@ -51,6 +52,11 @@ export class WorkloadLoop {
     this.wake();
     // Check the containers again after the restart. If one has already exited, the deployment's status then shows it.
     return answer.finally(() => this.wake());
+  }
+
+  /** Exports and imports volumes. */
+  get transfers(): Pick<RequestedTransfers, "run"> {
+    return this.#parts.transfers;
   }
 
   /** Makes the loop check the containers immediately. */

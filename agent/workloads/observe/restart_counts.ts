@@ -182,7 +182,7 @@ export class RestartCounts {
       const hasExcusedExit = known === undefined
         ? this.#hasUnseenExcusedExit(observation)
         : this.#count(known, observation);
-      if (hasExcusedExit) this.#excusedAt.set(owner.deploymentId, instantAt(this.#clock.nowMs()));
+      if (hasExcusedExit) this.noteExcusedExit(owner.deploymentId);
       watched.set(container.id, known ?? this.#beginWatching(owner.deploymentId, observation));
     }
     const deploymentIds = new Set(slots.map(({ owner }) => owner.deploymentId));
@@ -350,6 +350,11 @@ export class RestartCounts {
     // listing judges that exit.
     const isHealthAhead = seen.hasPassedCheck && seen.container.health === "starting";
     return seen.isRoutine || isHealthAhead || this.isRecovering(slot);
+  }
+
+  /** Notes an excused exit in a deployment, which starts its soak over. */
+  noteExcusedExit(deploymentId: string): void {
+    this.#excusedAt.set(deploymentId, instantAt(this.#clock.nowMs()));
   }
 
   /** When this process last saw an excused exit in a deployment, or the start that followed one. */

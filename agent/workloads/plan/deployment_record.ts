@@ -25,6 +25,8 @@ import { withMemoryNote } from "../out_of_memory.ts";
  * ms. It is measured in the agent's running time, because the wall clock can be wrong after a boot.
  */
 export const WATCH_MS = 10 * 60_000;
+/** How long the agent waits for a job or a migration, in ms. A hung job must not keep the service down for ever. */
+export const MIGRATION_WAIT_MS = 60 * 60_000;
 /** The number of crashes of one container within {@link WATCH_MS} that causes a rollback. */
 const WATCH_CRASHES_MAX = 3;
 
@@ -84,7 +86,7 @@ export function seemsInService(one: Owned, { switching }: DeploymentRecord, own:
 }
 
 /** Whether the device has decided to roll its workload back, and has not done so yet. */
-function isGoingBack({ takenBack, watch }: DeploymentRecord): boolean {
+export function isGoingBack({ takenBack, watch }: DeploymentRecord): boolean {
   return takenBack !== undefined && watch !== undefined;
 }
 

@@ -85,18 +85,31 @@ export function withSuccessorRun(
  * @param records The records of all deployments on the device
  */
 export function withSkippedJobs(record: DeploymentRecord, records: readonly DeploymentRecord[]): DeploymentRecord {
-  const { current, deploymentId, previous } = record;
+  const { current, previous } = record;
   if (current === undefined || previous === undefined) return record;
-  const neighbours = neighboursOf(deploymentId, records);
   const skipped = previous.containers.filter((old) => {
     const isUnchanged = current.containers.some((one) => sameContainers({ containers: [one] }, { containers: [old] }));
     if (isUnchanged || !isAwaitedJob(old.name, previous.containers)) return false;
-    const siblings = previous.containers.filter((container) => container !== old);
-    const writes = old.volumes?.some(({ readOnly }) => !readOnly);
-    return writes && !hasSharedOutput(old, [...siblings, ...neighbours]);
+    return writesOnlyOwnVolumes(old, previous.containers, record, records);
   });
   const skippedJobs = skipped.length === 0 ? undefined : skipped.map(({ name }) => name);
   return { ...record, previous: defined({ ...previous, skippedJobs }) };
+}
+
+/**
+ * Whether a job writes to volumes, and nothing else on the device mounts any of them.
+ *
+ * @param containers All containers of the job's workload
+ */
+export function writesOnlyOwnVolumes(
+  job: WorkloadContainer,
+  containers: readonly WorkloadContainer[],
+  { deploymentId }: DeploymentRecord,
+  records: readonly DeploymentRecord[],
+): boolean {
+  const siblings = containers.filter((container) => container !== job);
+  const writes = job.volumes?.some(({ readOnly }) => !readOnly) ?? false;
+  return writes && !hasSharedOutput(job, [...siblings, ...neighboursOf(deploymentId, records)]);
 }
 
 /** The containers of the device's other deployments. */

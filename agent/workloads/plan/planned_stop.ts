@@ -7,6 +7,7 @@
  * | `change` | the changed containers | the switch | no |
  * | `abandoned-change` | the changed containers | that the switch is over | no |
  * | `restart` | the restarted containers | that they must start again | yes |
+ * | `swap` | the restarted containers | that they must start again | yes, but a soak starts over |
  * | `late-dns` | all containers, as a boot does | that an `on-failure` container must start again | no |
  * | `misplaced` | the restarted container | nothing | yes |
  *
@@ -25,8 +26,10 @@ export type PlannedStop =
   | { readonly kind: "change"; readonly change: ChangePlan }
   /** The old containers come back in place of the new ones. */
   | { readonly kind: "abandoned-change"; readonly change: ChangePlan }
-  /** A person or a remedy has asked for a restart. */
+  /** A person, an export or a remedy has asked for a restart. */
   | { readonly kind: "restart"; readonly restart: RestartPlan }
+  /** An import or its undo replaces the content of the deployment's volumes. */
+  | { readonly kind: "swap"; readonly restart: RestartPlan }
   /** A container restarts, because it started before the device had a name server. */
   | Owned & { readonly kind: "late-dns"; readonly wanted: WorkloadContainer }
   /** A container restarts to get its address back. */
@@ -46,6 +49,8 @@ export interface StopEffects {
    * client crash, and must not be blamed for those crashes.
    */
   readonly forgivesCrashes?: true;
+  /** Set if the time for which the deployment has run so far proves nothing any more. */
+  readonly restartsSoak?: true;
   /** Changes the deployment's record, for a stop that the next agent process must know about. */
   readonly amendRecord?: (record: DeploymentRecord) => DeploymentRecord;
 }
@@ -64,6 +69,8 @@ export function effectsOf(stop: PlannedStop): StopEffects {
       };
     case "restart":
       return restartEffects(stop.restart);
+    case "swap":
+      return { ...restartEffects(stop.restart), forgivesCrashes: true, restartsSoak: true };
     case "late-dns":
       return lateDnsEffects(stop, stop.wanted);
     case "misplaced":

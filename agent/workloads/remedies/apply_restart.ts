@@ -60,7 +60,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
 
   await options.announceStop({ kind: "restart", restart: plan });
   // The containers are stopped in parallel, so that the restart finishes in time even if the agent is shutting down.
-  await Promise.all(containers.map((one) => attempt(one, () => (recreates ? discard : stop)(one, options))));
+  await Promise.all(containers.map((one) => attempt(one, () => (recreates ? discard : stopForRestart)(one, options))));
   for (const one of containersWithoutProblem()) {
     await attempt(one, async () => {
       const id = recreates ? await createContainer(one.slot, podmanName(one.slot.owner), options) : one.container.id;
@@ -96,12 +96,13 @@ async function freesSpace({ containers }: RestartPlan, { engine }: ApplyOptions)
   return false;
 }
 
-async function stop({ container: { id, phase, state }, isKilled }: Restarted, { engine }: ApplyOptions): Promise<void> {
+export async function stopForRestart({ container, isKilled }: Restarted, { engine }: ApplyOptions): Promise<void> {
+  const { id, phase, state } = container;
   if (state === "paused") await engine.unpause(id);
   if (phase !== "created") await engine.stop(id, isKilled);
 }
 
 async function discard(one: Restarted, options: ApplyOptions): Promise<void> {
-  await callEngine("stop", () => stop(one, options));
+  await callEngine("stop", () => stopForRestart(one, options));
   await removeStopped(one.container, options);
 }

@@ -136,7 +136,8 @@ function removalView(slots: readonly SlotPlan[], facts: SlotFacts): Omit<Deploym
   return { ...identity, phase: "progressing", reason: "Removing", containers: [] };
 }
 
-function summarize(
+/** Describes a deployment by the plans for its containers. */
+export function summarize(
   slots: readonly SlotPlan[],
   facts: SlotFacts,
 ): Pick<DeploymentView, "phase" | "reason" | "error" | "failedContainer" | "serving" | "containers"> {

@@ -18,7 +18,7 @@ import type { PassPlan } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { viewsWithChanges } from "./change_views.ts";
 import type { Comebacks } from "./comebacks.ts";
-import { type DeploymentView, missedView, missingImages, type SlotFacts } from "./deployment_view.ts";
+import { type DeploymentView, missedView, missingImages, type SlotFacts, summarize } from "./deployment_view.ts";
 import { locatedFor, savedEditFields } from "./saved_edits.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
 
@@ -50,6 +50,15 @@ export function report(plan: PassPlan, parts: ReportParts): void {
     .map((view) => withDownloads(view, plan, parts))
     .map((view) => withSavedEdits(view, parts));
   statuses.show(shown, plan.desired.whole);
+}
+
+/** Describes the containers that a deployment has in service, without masking an expected restart. */
+export function servingView(
+  deploymentId: string,
+  { slots }: PassPlan,
+  parts: ReportParts,
+): Pick<DeploymentView, "error" | "phase"> {
+  return summarize(slots.filter(({ owner }) => owner.deploymentId === deploymentId), servingFacts(parts));
 }
 
 function servingFacts({ puller, pullReports, restarts, survey, upkeepAttempts }: ReportParts): SlotFacts {

@@ -1,38 +1,20 @@
 /** Checkouts on a real Podman: their conformance suite, and what containers see. */
 import { assertEquals, assertRejects } from "@std/assert";
-import { existsSync, lstatSync, readdirSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { existsSync, lstatSync } from "node:fs";
+import { dirname } from "node:path";
 import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import { containerContent } from "../../../contracts/containers/container_content.ts";
 import { GZIP_FILE_MAX_BYTES } from "../../../contracts/containers/container_settings.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { gzipText } from "../../../lib/packed_files.ts";
 import { runProgram } from "../../../testing/run_program.ts";
-import {
-  EMPTY_FOLDER,
-  type Files,
-  LINK,
-  releaseOf,
-  rollbackTo,
-  SITE,
-  siteWith,
-} from "../../../testing/samples/checkout_samples.ts";
+import { type Files, LINK, releaseOf, rollbackTo, SITE, siteWith } from "../../../testing/samples/checkout_samples.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 import { CHECKOUT_SUITE, type CheckoutWorld } from "../../conformance/checkouts.ts";
+import { filesIn } from "./files_in.ts";
 
 const missing = await podmanMissing();
 const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;
-
-function filesIn(folder: string, prefix = ""): Files {
-  return Object.fromEntries(
-    readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
-      const [path, name] = [join(folder, entry.name), prefix + entry.name];
-      if (entry.isSymbolicLink()) return [[name, LINK]];
-      if (entry.isFile()) return [[name, Deno.readTextFileSync(path)]];
-      return readdirSync(path).length === 0 ? [[name, EMPTY_FOLDER]] : Object.entries(filesIn(path, `${name}/`));
-    }),
-  );
-}
 
 function realWorld(service: PodmanService): CheckoutWorld {
   const volume = `${service.directory}/root/volumes/${SITE}`;

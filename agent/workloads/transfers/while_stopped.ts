@@ -1,0 +1,83 @@
+/**
+ * Stops a deployment for one local step of a transfer, and starts it again whatever happens.
+ *
+ * @module
+ */
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import type { VolumeTransfers } from "../../podman/transfer/port.ts";
+import { rehearse, removeStopped } from "../act/apply_change.ts";
+import { startContainer, StepFailure } from "../act/apply_steps.ts";
+import type { Restarted } from "../plan/plan_restart.ts";
+import { type RestartOptions, stopForRestart } from "../remedies/apply_restart.ts";
+import { type TransferPlan, TransferRefusal } from "./plan_transfer.ts";
+
+/**
+ * Runs `step` while no container uses the plan's volumes. Then starts the containers that wait for no other. The upkeep
+ * of the next pass starts the rest in order, and creates the removed ones.
+ *
+ * @throws without having run `step`, if a container cannot be stopped or could not be created again
+ */
+export async function whileStopped(
+  kind: "export" | "swap",
+  plan: TransferPlan,
+  options: RestartOptions,
+  step: () => Promise<void>,
+): Promise<void> {
+  const { record, removed, stopped, volumes } = plan;
+  if (record === undefined) return await step();
+  for (const one of removed) await forContainer(one, "recreated", () => rehearse(one.slot, options));
+  const restart = { deploymentId: record.deploymentId, containers: stopped, recreates: false };
+  const isRecorded = await options.announceStop({ kind: kind === "swap" ? "swap" : "restart", restart });
+  // Without the record, the next agent process would not know that it must start the containers.
+  if (!isRecorded) throw new TransferRefusal("Failed", "the agent cannot save its state; its disk may be full");
+  const gone = new Set<Restarted>();
+  try {
+    await stopAll(stopped, options);
+    await requireUnused(options.engine.transfers, volumes, []);
+    for (const one of removed) {
+      await forContainer(one, "removed", () => removeStopped(one.container, options));
+      gone.add(one);
+    }
+    await step();
+  } finally {
+    for (const one of stopped.filter((one) => !one.waits && !gone.has(one))) await tryToStart(one, options);
+  }
+}
+
+/** @throws {TransferRefusal} if a container other than `own` uses one of the volumes */
+export async function requireUnused(
+  transfers: VolumeTransfers,
+  volumes: readonly string[],
+  own: readonly Restarted[],
+): Promise<void> {
+  const users = await transfers.usersOf(volumes);
+  const other = users.find(({ id }) => own.every(({ container }) => container.id !== id));
+  if (other === undefined) return;
+  throw new TransferRefusal("Busy", `the container ${other.name} is running with one of the volumes`);
+}
+
+/** Waits for every stop, also after one has failed. A start must not overtake a stop that is still under way. */
+async function stopAll(containers: readonly Restarted[], options: RestartOptions): Promise<void> {
+  const stops = containers.map((one) => forContainer(one, "stopped", () => stopForRestart(one, options)));
+  for (const result of await Promise.allSettled(stops)) if (result.status === "rejected") throw result.reason;
+}
+
+async function forContainer({ name }: Restarted, done: string, step: () => Promise<void>): Promise<void> {
+  try {
+    await step();
+  } catch (error) {
+    if (!isExpected(error)) throw error;
+    throw new TransferRefusal("Failed", `${name} cannot be ${done}, so no volume was touched: ${errorText(error)}`);
+  }
+}
+
+/** A failure is ignored, because the upkeep tries again and reports it. */
+async function tryToStart({ container, slot }: Restarted, options: RestartOptions): Promise<void> {
+  await startContainer(slot, container.id, options).catch((error) => {
+    if (!isExpected(error)) throw error;
+  });
+}
+
+function isExpected(error: unknown): boolean {
+  return isFleetError(error) || error instanceof StepFailure;
+}
