@@ -40,6 +40,7 @@ export function writeArchive<T>(path: string, write: (file: WritableFile) => Pro
  * @throws {FleetError} `E_USAGE`, also for a pipe, because an import reads its archive twice
  */
 export async function* readArchive(path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  signal.throwIfAborted();
   const action = `read ${path}`;
   const { isFile } = await asUsageError(action, () => Deno.stat(path));
   if (!isFile) throw inputError(`Cannot ${action}: it is not a regular file`);

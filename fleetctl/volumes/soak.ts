@@ -6,9 +6,10 @@
  */
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { deploymentChange } from "../../fleet/deployments/staged_deployment.ts";
-import { isOnHold } from "../../fleet/devices/holds.ts";
+import { whyLeftAlone } from "../../fleet/devices/holds.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/ports/fleet_access.ts";
 import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";
 import { soakMsOf } from "../../fleet/rollout/change.ts";
@@ -39,20 +40,11 @@ export function soakLeftMs(deviceId: string, { nowMs, records, soakMs }: SoakFac
 }
 
 /** Reads how long a device's soak of a deployment still lasts, in ms. A held or retired device is in no soak. */
-export async function readSoakLeftMs(
-  deviceId: string,
-  deployment: FleetDeployment,
-  fleet: FleetAccess,
-): Promise<number> {
+export async function readSoakLeftMs(device: Device, deployment: FleetDeployment, fleet: FleetAccess): Promise<number> {
+  if (whyLeftAlone(device, fleet.nowMs()) !== undefined) return 0;
   const { name } = deployment.metadata;
-  const [device, ...reported] = await Promise.all([
-    fleet.store.get("Device", deviceId),
-    fleet.rolloutRecord("FleetDeployment", name),
-    fleet.valuesRecord(name),
-  ]);
-  const nowMs = fleet.nowMs();
-  if (device?.spec.retired !== undefined || isOnHold(device, nowMs)) return 0;
+  const reported = await Promise.all([fleet.rolloutRecord("FleetDeployment", name), fleet.valuesRecord(name)]);
   const records = reported.flatMap((record) => reportedValue(record) ?? []);
   const soakMs = soakMsOf({ change: deploymentChange(deployment), overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS) });
-  return soakLeftMs(deviceId, { nowMs, records, soakMs });
+  return soakLeftMs(device.metadata.name, { nowMs: fleet.nowMs(), records, soakMs });
 }

@@ -15,10 +15,14 @@ import type { SupportClient } from "../connection/support_client.ts";
 
 export type OnReport = (report: VolumeReport) => void;
 
-/** Asks the device what it would do. @throws {FleetError} if it is offline or too old, or would refuse */
-export async function requestPlan(client: SupportClient, volumes: VolumeRequest): Promise<VolumePlan> {
-  await client.requireAllowed({ volumes });
-  return await client.withStream({ volumes, dryRun: true }, async (stream) => {
+/** Checks that the device can be asked for transfers. @throws {FleetError} if it is offline, or its agent is too old */
+export function requireTransfers(client: SupportClient): Promise<void> {
+  return client.requireAllowed({ volumes: {} });
+}
+
+/** Asks the device what it would do. @throws {FleetError} if it would refuse */
+export function requestPlan(client: SupportClient, volumes: VolumeRequest): Promise<VolumePlan> {
+  return client.withStream({ volumes, dryRun: true }, async (stream) => {
     const plan = await readPlan(stream);
     await readEnd(stream);
     return plan;

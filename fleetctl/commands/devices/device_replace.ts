@@ -21,6 +21,7 @@ import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { copySecretTo, ownSecrets, setAgainText } from "../../secrets/own_secrets.ts";
+import { warnOfDataLeftBehind } from "../../volumes/move_advice.ts";
 import { keepNameCommand } from "./device_handover.ts";
 import { applySpecEdit, changeDevices, retirementEdit } from "./device_hold.ts";
 import { reportNotFound } from "../listing.ts";
@@ -33,6 +34,9 @@ Examples:
 
 The new device gets the old device's groups and labels, and the secrets that were set for the old device alone.
 The old device is retired. If the old device was revoked, fleetctl lists its secrets instead of copying them.
+
+Data in volumes does not move by itself. To move it: hold the new device, replace, run 'fleetctl volume export'
+and 'fleetctl volume import', end the hold, and only then revoke the old device, which ends access to its data.
 
 With --keep-name, a reflashed device that has joined or waits for approval takes the old device's name instead,
 and the old key is refused permanently. If the old device has a password, run the command on the machine that
@@ -88,6 +92,7 @@ async function replaceCommand(
   }
   const { kept, withheld } = await splitOwnSecrets(old, context);
   for (const secret of withheld) await note(terminal, `warning: ${setAgainText(secret, to)}`);
+  await warnOfDataLeftBehind({ old, successor: present, to }, fleet, terminal);
   const retire = retirementEdit({ replacedBy: to }, fleet.nowMs());
   const after = (device: Device) =>
     device.metadata.name === from

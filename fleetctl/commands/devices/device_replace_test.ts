@@ -1,4 +1,4 @@
-import { assertEquals, assertMatch, assertNotEquals, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertMatch, assertNotEquals, assertNotMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { REVOCATIONS } from "../../../fleet/logins/records.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
@@ -121,4 +121,34 @@ Deno.test("replace says that it retires the old device, but a script needs no --
   await runLine(fleet, "device replace d1 d3", { terminal });
   assertStringIncludes(terminal.questions.join(), "This would retire d1, and remove containers from 1 device");
   assertEquals((await runLine(fleet, "device replace d1 d3")).code, EXIT.ok);
+});
+
+Deno.test("replace gives the order of a move before it asks, if the old device has named volumes", async () => {
+  const { fleet, run } = await open();
+  await fleet.deployment("web");
+  assertNotMatch((await run("device replace d1 d9 --dry-run")).err, /does not move/);
+
+  const volumes = [{ type: "named" as const, source: "data", target: "/data" }];
+  await fleet.deployment("shop", {
+    podmanV0: { containers: [{ name: "db", image: "registry.example/db:1", volumes }] },
+  });
+  const terminal = Object.assign(new MemoryTerminal(), { answer: false });
+  await runLine(fleet, "device replace d1 d9", { terminal });
+  assertStringIncludes(
+    terminal.stderr,
+    [
+      "the data of shop does not move to d9 by itself, and d9 is not on hold, so it will start without that data. " +
+      "Revoking d1 ends all access to its data, so move the data in this order:",
+      "fleetctl device hold d9 --reason move",
+      "fleetctl device replace d1 d9",
+      "fleetctl volume export d1 shop -o shop.tgz",
+      "fleetctl volume import d9 -f shop.tgz",
+      "fleetctl device unhold d9",
+      "fleetctl device revoke d1\n",
+    ].join("\n  "),
+  );
+
+  await fleet.device("d9", []);
+  await run("device hold d9 --reason move");
+  assertStringIncludes((await run("device replace d1 d9")).err, "does not move to d9 by itself. Revoking");
 });

@@ -21,8 +21,9 @@ import { checkTarget, writeArchive } from "../../volumes/archive_file.ts";
 import { exportEffect, exportRequest, leftOutOf, type Manifest } from "../../volumes/export_plan.ts";
 import { inspectArchive } from "../../volumes/inspect_archive.ts";
 import { bytesOfTotal, withTerminalProgress } from "../../volumes/progress.ts";
+import { awaitRemoval } from "../../volumes/retired_device.ts";
 import { readSoakLeftMs } from "../../volumes/soak.ts";
-import { readData, readPlan, readUntil, requestPlan } from "../../volumes/transfer.ts";
+import { readData, readPlan, readUntil, requestPlan, requireTransfers } from "../../volumes/transfer.ts";
 import { type SupportConnection, withSupportConnection } from "./support_session.ts";
 
 const HELP = `
@@ -69,7 +70,8 @@ export function addVolumeExport(volume: Command, runner: CommandRunner): void {
 }
 
 async function exportCommand(options: ExportOptions, runner: CommandRunner): Promise<void> {
-  const { terminal } = runner.world;
+  const { signal, terminal } = runner.world;
+  signal.throwIfAborted();
   const { exists } = await checkTarget(options.output);
   if (options.dryRun) {
     return await withSupportConnection(runner, options, async (connection) => {
@@ -108,31 +110,41 @@ async function reviewExport(
 ): Promise<ExportRequest> {
   const { terminal } = runner.world;
   const { deployment, deviceId, exists, output, volume = [] } = options;
-  const manifest = await readManifestUnlessSoaking(options, core, runner);
+  await requireTransfers(client);
+  const { isRetired, manifest } = await consultFleet(options, core, runner);
   const request = exportRequest(deployment, volume, manifest);
   const plan = await requestPlan(client, { export: request });
+  if (isRetired && plan.deployment !== undefined) {
+    await note(terminal, `warning: ${deviceId} still runs ${deployment}, so the export will lack what it writes later`);
+  }
   for (const phrase of leftOutOf(plan, manifest)) await note(terminal, `the export leaves out ${phrase}`);
   const effect = printable(exportEffect(plan, output, exists));
   await reviewConsequence({ action: `Export from ${deviceId}`, effect }, options, terminal);
   return request;
 }
 
-/** Reads the deployment's containers. @throws {FleetError} `E_STATE` during the device's soak of the deployment */
-async function readManifestUnlessSoaking(
-  { deployment: name, deviceId, what }: ExportOptions,
+/**
+ * Reads what the fleet knows of the device and the deployment, once an export may begin.
+ *
+ * @throws {FleetError} `E_STATE` during the device's soak of the deployment
+ */
+async function consultFleet(
+  options: ExportOptions,
   core: BusCore,
   runner: CommandRunner,
-): Promise<Manifest> {
+): Promise<{ readonly manifest: Manifest; readonly isRetired: boolean }> {
   using fleet = await runner.fleetOn(core);
-  requireActiveStore(fleet, what);
-  const deployment = await fleet.store.get("FleetDeployment", name);
-  if (deployment === null) return undefined;
-  const leftMs = await readSoakLeftMs(deviceId, deployment, fleet);
+  requireActiveStore(fleet, options.what);
+  const device = await fleet.store.get("Device", options.deviceId);
+  const deployment = await fleet.store.get("FleetDeployment", options.deployment);
+  const leftMs = device === null || deployment === null ? 0 : await readSoakLeftMs(device, deployment, fleet);
   if (leftMs > 0) {
-    const problem = `the device is in its soak of a change, which a stop would falsify; try again in ${age(leftMs)}`;
-    throw new FleetError(`Cannot ${what}: ${problem}`, { code: "E_STATE" });
+    const problem = `the device is in its soak of a change, and must keep running it; try again in ${age(leftMs)}`;
+    throw new FleetError(`Cannot ${options.what}: ${problem}`, { code: "E_STATE" });
   }
-  return deployment.spec.podmanV0.containers;
+  const isRetired = device?.spec.retired !== undefined;
+  if (isRetired) await awaitRemoval(options, fleet, runner.world);
+  return { manifest: deployment?.spec.podmanV0.containers, isRetired };
 }
 
 /** Follows an export on its stream, and checks the archive while writing it to the file. */

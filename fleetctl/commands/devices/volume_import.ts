@@ -31,7 +31,7 @@ import { readArchive } from "../../volumes/archive_file.ts";
 import { inspectArchive } from "../../volumes/inspect_archive.ts";
 import { bytesOfTotal, withTerminalProgress } from "../../volumes/progress.ts";
 import { archiveOrigin, importRequest, reviewImport, reviewUndo, type SwapReview } from "../../volumes/swap_plan.ts";
-import { readEnd, readPlan, readUntil, requestPlan } from "../../volumes/transfer.ts";
+import { readEnd, readPlan, readUntil, requestPlan, requireTransfers } from "../../volumes/transfer.ts";
 import { withSupportConnection } from "./support_session.ts";
 
 const HELP = `
@@ -133,6 +133,7 @@ async function swapCommand(swap: Swap, options: ImportOptions, runner: CommandRu
   const { deviceId } = options;
   const state: SwapState = { volumes: "unchanged" };
   const outcome = await withSupportConnection(runner, { deviceId, what: swap.what }, async ({ client, record }) => {
+    await requireTransfers(client);
     const plan = await requestPlan(client, swap.request);
     const review = swap.review(plan);
     for (const warning of review.warnings) await note(terminal, `warning: ${warning}`);

@@ -8,6 +8,7 @@ import { runFleetctl } from "../../run_fleetctl.ts";
 async function offered(line: string, changes: Partial<FleetctlWorld> = {}): Promise<string> {
   const fleet = await MemoryFleet.open();
   await fleet.device("d1", ["edge"], undefined, { site: "lab" });
+  await fleet.deployment("web");
   await fleet.device("d2", ["edge"], undefined, { site: "hall" });
   await fleet.release("stable");
   const terminal = new MemoryTerminal();
@@ -24,6 +25,8 @@ Deno.test("completion offers commands, options, fields and resource names", asyn
     "nonsense ": "",
     "get de": "devices deployments",
     "get -o wide devices ": "d1 d2",
+    "volume export ": "d1 d2",
+    "volume export d1 ": "web",
     "delete device d1 ": "d2",
     "wait release/": "release/stable",
     "get device/d1 ": "device/d2",

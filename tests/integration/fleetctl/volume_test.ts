@@ -74,7 +74,7 @@ Deno.test("an export writes a private file, says what it holds and leaves out, a
   assertEquals(code, EXIT.ok);
   assertMatch(out, /^exported data from d1 to \S+web\.tgz \(58\d\.\d KiB\)\nweb was stopped for 1\.2s\n$/);
   assertEquals(device.transfers, [{ export: { deployment: "web", declared: ["data"] } }]);
-  assertEquals([files(), (await Deno.stat(file)).mode! & 0o777], [["web.tgz"], 0o600]);
+  assertEquals([files(), ((await Deno.stat(file)).mode ?? 0) & 0o777], [["web.tgz"], 0o600]);
   assertEquals(await Deno.readFile(file), new Uint8Array(ARCHIVE));
 
   const terminal = answering(true);
@@ -180,6 +180,26 @@ Deno.test("an export is refused during the device's soak, unless the device is h
   await run("device unhold d1");
   await run("device retire d1");
   assertEquals((await run(line)).code, EXIT.ok);
+});
+
+Deno.test("an export from a replaced device waits for the removal of its containers, or warns that they run", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { bus, device, file, run } = await openFleet(stack);
+  device.archive = ARCHIVE;
+  const [at, deploymentId] = [instantAt(Date.now()), crypto.randomUUID()];
+  const status = { schema: 1, deviceId: "d1", deploymentId, name: "web", phase: "ready", containers: [] };
+  const statuses = await bus.bucket(BUCKETS.deploymentStatus);
+  await statuses.put(`d1.${deploymentId}`, bytesOf({ ...status, since: at, updatedAt: at }));
+  await run("device replace d1 d9");
+
+  const terminal = new MemoryTerminal();
+  const exporting = run(`volume export d1 web -o ${file}`, terminal);
+  await waitUntil("the wait", () => terminal.stderr.includes("waiting until it has removed the containers of web"));
+  assertEquals(device.transfers, []);
+  await statuses.delete(`d1.${deploymentId}`);
+  const { code, err } = await exporting;
+  assertEquals(code, EXIT.ok);
+  assertStringIncludes(err, "warning: d1 still runs web, so the export will lack what it writes later");
 });
 
 Deno.test("an import says what it replaces, needs a confirmation, and sends the archive", async () => {

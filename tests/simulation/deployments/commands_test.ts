@@ -219,3 +219,27 @@ fleetTest("deaths that a person has accepted do not turn urgent again with the n
   await world.run(3);
   assertEquals(await urgentCodes(world), []);
 });
+
+containerTest(
+  "a replaced device stops its deployment, and a held successor starts it only after the hold",
+  async (world) => {
+    await world.add("old");
+    await world.add("new");
+    await world.edit("new", {}, []);
+    await world.deploy(image("a", { volumes: [{ type: "named", source: "data", target: "/data" }] }));
+    await world.operator();
+    await world.untilCondition("Ready AllReady");
+
+    await fleetctl(world, "device hold new --reason move");
+    assertStringIncludes(await fleetctl(world, "device replace old new"), "the data of web does not move to new");
+    await world.run(30);
+    assertEquals([world.pastOf("old"), world.pastOf("new")], ["a -", ""]);
+    // An export from a replaced device waits until this report is gone.
+    const fleet = busFleet(world.broker.connect(), world.store, () => world.clock.nowMs());
+    assertEquals((await fleet.deploymentStatuses(["old"])).found.get("old") ?? [], []);
+
+    await fleetctl(world, "device unhold new");
+    await world.run(10);
+    assertEquals(world.pastOf("new"), "a");
+  },
+);
