@@ -20,6 +20,8 @@ import { devicePermissions } from "../../contracts/subjects.ts";
 import { rebootAttempt } from "../../contracts/updater/reboot.ts";
 import * as system from "../../contracts/updater/system_upgrade.ts";
 import { supportRequest } from "../../contracts/support/documents.ts";
+import { archiveIndex } from "../../contracts/support/volume_archive.ts";
+import { volumeReport } from "../../contracts/support/volume_transfers.ts";
 import * as socket from "../../contracts/updater/updater_protocol.ts";
 import { Docstrings } from "./docstrings.ts";
 import { fieldTable } from "./fields.ts";
@@ -50,6 +52,8 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   RestartRequest: restartRequest,
   RestartAnswer: restartAnswer,
   SupportRequest: supportRequest,
+  VolumeReport: volumeReport,
+  ArchiveIndex: archiveIndex,
   JoinFile: joinFile,
   UpdaterState: socket.updaterState,
   AttemptOutcome: socket.attemptOutcome,

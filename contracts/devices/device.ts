@@ -193,7 +193,7 @@ export type DeviceInfo = {
   readonly recreate?: boolean;
   /** The remote access that root has allowed; absent for older agents. */
   readonly support?: {
-    /** Whether administrators may run commands in containers. */
+    /** Whether administrators may run commands in containers, and export and import volumes. */
     readonly exec: boolean;
     /** The ports that they may forward. */
     readonly ports: number[];

@@ -74,7 +74,8 @@ other setting):
 remote access for administrators (remembered for later runs; these options
 change no other setting):
   --allow-exec, --no-exec    whether fleetctl exec may run commands in
-                             containers (new device: no)
+                             containers, and fleetctl volume may export and
+                             import their data (new device: no)
   --allow-port N             let fleetctl port-forward reach this TCP port on
                              127.0.0.1; may be repeated, and adds to earlier
                              ports; none withdraws all earlier ports
