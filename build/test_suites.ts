@@ -76,6 +76,7 @@ export const LONG_TESTS: readonly string[] = [
   "tests/simulation/fleet/window_model_test.ts",
   "tests/simulation/crash/power_cut_test.ts",
   "tests/integration/podman/image_deltas_test.ts",
+  "tests/integration/podman/volume_transfers_test.ts",
   "tests/simulation/pulls/pull_faults_test.ts",
   "tests/simulation/system_upgrade/upgrade_crash_test.ts",
 ];

@@ -31,7 +31,7 @@
 import type { ContainerContent, ContentVolume } from "../../contracts/containers/container_content.ts";
 import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
-import type { VolumeTransfers } from "./transfer/port.ts";
+import type { VolumeTransfers } from "./transfer_port.ts";
 
 /** The phase of a container's life cycle. Any other engine state, such as paused or stopping, is `other`. */
 export type ContainerPhase = "created" | "running" | "exited" | "other";

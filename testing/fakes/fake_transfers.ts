@@ -12,7 +12,7 @@ import type {
   VolumeSwap,
   VolumeTransfers,
   VolumeUser,
-} from "../../agent/podman/transfer/port.ts";
+} from "../../agent/podman/transfer_port.ts";
 import { roomForCopy, roomForImport, shortageOf } from "../../agent/podman/transfer/transfer_room.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
 import type { ArchiveIndex, ShippedFiles } from "../../contracts/support/volume_archive.ts";

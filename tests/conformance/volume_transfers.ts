@@ -6,7 +6,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { gzipSync } from "node:zlib";
 import type { ContainerEngine } from "../../agent/podman/port.ts";
-import type { VolumeTransfers } from "../../agent/podman/transfer/port.ts";
+import type { VolumeTransfers } from "../../agent/podman/transfer_port.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
 import type { ImportRequest, PreviousContent } from "../../contracts/support/volume_transfers.ts";
 import { type Files, releaseOf, SITE } from "../../testing/samples/checkout_samples.ts";

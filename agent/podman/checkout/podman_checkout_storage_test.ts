@@ -1,4 +1,5 @@
 import { assert } from "@std/assert";
+import { tempFolder } from "../../../testing/temp_files.ts";
 import { FileEditor } from "../api/file_editor.ts";
 import type { PodmanApi } from "../api/podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS, type PodmanRequest } from "../api/podman_http.ts";
@@ -7,6 +8,8 @@ import { PodmanSecrets } from "../containers/podman_secrets.ts";
 import { PodmanCheckoutStorage } from "./podman_checkout_storage.ts";
 
 Deno.test("a checkout waits minutes for its script", async () => {
+  await using root = await tempFolder();
+  await Deno.mkdir(`${root.dir}/volumes/a/_data`, { recursive: true });
   let waitMs = 0;
   const ask = ({ path, timeoutMs = PODMAN_REQUEST_TIMEOUT_MS }: PodmanRequest) => {
     if (path.endsWith("/wait")) waitMs = timeoutMs;
@@ -15,7 +18,7 @@ Deno.test("a checkout waits minutes for its script", async () => {
   const api = { ask, expect: ask } as unknown as PodmanApi;
   const files = new ContainerFiles(new PodmanSecrets(api, () => Promise.resolve()));
   const editor = new FileEditor(api, "");
-  const storage = new PodmanCheckoutStorage({ api, editor, files, withRoom: (step) => step(), machineRoot: "" });
+  const storage = new PodmanCheckoutStorage({ api, editor, files, withRoom: (step) => step(), machineRoot: root.dir });
   await storage.execute("site", [{ kind: "sync" }]);
   assert(waitMs >= 5 * 60_000, `${waitMs} ms`);
 });

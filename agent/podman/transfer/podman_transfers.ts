@@ -32,7 +32,7 @@ import type { WithRoom } from "../disk/reserve_loans.ts";
 import { DiskFullError, engineError } from "../engine_error.ts";
 import { decodeStoredRecord } from "../stored_record.ts";
 import { ExchangeFolder, onDisk } from "./exchange_folder.ts";
-import type { LocalCopy, VolumeSize, VolumeSwap, VolumeTransfers, VolumeUser } from "./port.ts";
+import type { LocalCopy, VolumeSize, VolumeSwap, VolumeTransfers, VolumeUser } from "../transfer_port.ts";
 import scriptSource from "./transfer.sh" with { type: "text" };
 import { roomForCopy, roomForImport, shortageOf } from "./transfer_room.ts";
 
@@ -76,7 +76,8 @@ export class PodmanTransfers implements VolumeTransfers {
   }
 
   get previous(): PreviousContent | undefined {
-    return this.#previous;
+    // Someone may have removed the volume to free its space.
+    return this.#has("previous") ? this.#previous : undefined;
   }
 
   get isRecovered(): boolean {

@@ -5,7 +5,7 @@
  */
 import type { ImportRequest } from "../../../contracts/support/volume_transfers.ts";
 import type { Room } from "../disk/disk_space.ts";
-import type { VolumeSize } from "./port.ts";
+import type { VolumeSize } from "../transfer_port.ts";
 
 /** What a transfer leaves free, because the application goes on writing beside it. */
 const MARGIN: Room = { bytes: 64 * 2 ** 20, inodes: 1_000 };

@@ -17,7 +17,7 @@ import type {
 import { pause, untilAborted } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
-import type { LocalCopy, VolumeSwap } from "../../podman/transfer/port.ts";
+import type { LocalCopy, VolumeSwap } from "../../podman/transfer_port.ts";
 import type { ContainerSurvey } from "../observe/container_survey.ts";
 import { namedVolumesOf } from "../plan/deployment_record.ts";
 import type { RestartOptions } from "../remedies/apply_restart.ts";

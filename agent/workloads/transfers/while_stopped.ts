@@ -4,7 +4,7 @@
  * @module
  */
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
-import type { VolumeTransfers } from "../../podman/transfer/port.ts";
+import type { VolumeTransfers } from "../../podman/transfer_port.ts";
 import { rehearse, removeStopped } from "../act/apply_change.ts";
 import { startContainer, StepFailure } from "../act/apply_steps.ts";
 import type { Restarted } from "../plan/plan_restart.ts";

@@ -9,12 +9,12 @@
  * | undo | `beginUndo`, `prepareSwap`, `swap`, `tidy` |
  *
  * Transfers must not overlap. Only `copy` and `swap` need the volumes' containers stopped, and only `swap` changes their
- * content. Failures are the errors of `../port.ts`.
+ * content. Failures are the errors of `port.ts`.
  *
  * @module
  */
-import type { ArchiveIndex } from "../../../contracts/support/volume_archive.ts";
-import type { ImportRequest, PreviousContent } from "../../../contracts/support/volume_transfers.ts";
+import type { ArchiveIndex } from "../../contracts/support/volume_archive.ts";
+import type { ImportRequest, PreviousContent } from "../../contracts/support/volume_transfers.ts";
 
 export interface VolumeSize {
   readonly name: string;
