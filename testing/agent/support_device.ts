@@ -8,6 +8,7 @@ import { dirname } from "node:path";
 import { PERMISSIONS_FILE } from "../../agent/support/permissions_file.ts";
 import type { CommandPorts } from "../../agent/support/remote_command.ts";
 import { SupportService } from "../../agent/support/support_service.ts";
+import type { Transfers } from "../../agent/support/volume_stream.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { READ_ONLY_USER } from "../../contracts/subjects.ts";
 import { resolveConnection } from "../../fleetctl/connection/settings.ts";
@@ -65,13 +66,14 @@ interface SupportDeviceOptions {
   readonly bounds?: Partial<BusBounds>;
   /** The service of an earlier agent. */
   readonly Service?: typeof SupportService;
+  readonly transfers?: Transfers;
 }
 
 /** Starts the device `d`, which allows nothing yet. The server also knows `admin`, a viewer and the device `other`. */
 export async function startSupportDevice(
   stack: AsyncDisposableStack,
   containers: CommandPorts | null,
-  { bounds = {}, clock = systemClock, Service = SupportService }: SupportDeviceOptions = {},
+  { bounds = {}, clock = systemClock, Service = SupportService, transfers }: SupportDeviceOptions = {},
 ) {
   const { dir: root } = stack.use(await tempFolder());
   await Deno.mkdir(dirname(root + PERMISSIONS_FILE), { recursive: true });
@@ -103,7 +105,7 @@ export async function startSupportDevice(
   const bus = await connect("d", { deviceId: "d", servers: [linkUrl], bounds });
   const service = new Service({ deviceId: "d", root, containers, clock, log: silentLogger });
   const stopping = new AbortController();
-  const serving = service.serve(bus, stopping.signal);
+  const serving = service.serve(bus, stopping.signal, transfers);
   const stopAgent = () => {
     stopping.abort();
     return serving;

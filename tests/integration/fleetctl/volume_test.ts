@@ -1,20 +1,25 @@
-/** `fleetctl volume` on a real NATS server, with a scripted device at the other end of its streams. */
+/** `fleetctl volume` on a real NATS server, mostly with a scripted device at the other end of its streams. */
+import { Buffer } from "node:buffer";
 import { createHash, randomBytes } from "node:crypto";
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import type { Transfers } from "../../../agent/support/volume_stream.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { instantAt } from "../../../contracts/core/formats.ts";
 import { DEPLOYMENT_ROLLOUT_PREFIX } from "../../../contracts/deployments/deployment_rollout.ts";
+import { READ_ONLY_USER } from "../../../contracts/subjects.ts";
 import type { StreamEnding } from "../../../contracts/support/documents.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { aborted } from "../../../lib/async.ts";
 import { type Stream, StreamEnded } from "../../../lib/bus/stream/stream.ts";
+import { startSupportDevice } from "../../../testing/agent/support_device.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { asAdmin, fleetctl } from "../../../testing/fleetctl/run_command.ts";
-import { sampleArchive, ScriptedVolumeDevice } from "../../../testing/fleetctl/scripted_volume_device.ts";
+import { sampleArchive, sampleTar, ScriptedVolumeDevice } from "../../../testing/fleetctl/scripted_volume_device.ts";
 import { deployment } from "../../../testing/samples/operator_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 const VOLUMES = [
@@ -299,4 +304,42 @@ Deno.test("an import that ends badly says truthfully what has become of the volu
   assertEquals(code, EXIT.error);
   assert(out.startsWith("imported data into d1\n"));
   assertMatch(err, /migrate exited with 1\n.*run: fleetctl volume import d1 --undo\n$/);
+});
+
+Deno.test("the agent's service carries an archive both ways for a replaced device, given the grant and the login", async () => {
+  await using stack = new AsyncDisposableStack();
+  const tar = await sampleTar({ content: randomBytes(600_000) });
+  let received: Uint8Array | undefined;
+  const transfers: Transfers = {
+    run: async (request, client) => {
+      client.report({ step: "planned", plan: { volumes: ["data"], leftOut: [], unused: [], jobs: [] } });
+      if (client.isDryRun) return;
+      if (request.export !== undefined) {
+        client.report({ step: "sending", tarBytes: tar.length });
+        return await client.send(ReadableStream.from([new Uint8Array(tar)]));
+      }
+      received = new Uint8Array(Buffer.concat(await Array.fromAsync(client.receive())));
+      client.report({ step: "ended" });
+    },
+  };
+  const device = await startSupportDevice(stack, null, { transfers });
+  const retired = { at: instantAt(Date.now()), replacedBy: "other" };
+  const store = new EmbeddedStore(await device.admin.bucket(BUCKETS.resources));
+  await store.create("Device", { name: "d", labels: {}, spec: { groups: [], retired } });
+  const file = `${stack.use(await tempFolder()).dir}/web.tgz`;
+  const lines = [`volume export d web --volume data -o ${file}`, `volume import d -f ${file} --yes`];
+  const ends = async (code: number, says: RegExp, user?: string) => {
+    for (const line of lines) {
+      const { exited, terminal } = device.fleetctl(line.split(" "), undefined, user);
+      assertEquals(await exited, code, terminal.stderr);
+      assertMatch(terminal.stderr, says);
+    }
+  };
+
+  await device.writePermissions('{"exec": true}');
+  await ends(EXIT.ok, /^$/);
+  assertEquals(received, await Deno.readFile(file));
+  await ends(EXIT.refused, /read-only login/, READ_ONLY_USER);
+  await device.writePermissions('{"exec": false}');
+  await ends(EXIT.refused, /install\.sh --allow-exec\n$/);
 });
