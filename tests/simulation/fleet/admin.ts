@@ -100,6 +100,9 @@ export class Admin {
     assert(stable.includes(content), `undo went to ${kind} ${content}, and not to ${stable.join(" or ")}`);
     const served = this.#served[kind];
     const online = truth.targets(kind).filter(({ isOnline }) => isOnline);
+    // An undo may pass a version that ran for days, if at least twice as many targets are online now as ran that version.
+    // For example, one device runs a version for a week, and then a second device joins. The manual promises a choice only
+    // for a version that ran on over half of the online targets, because a version on fewer may be a mere trial.
     if (served === undefined || 2 * served.devices <= online.length) return;
     assert(content >= served.content, `undo went to ${kind} ${content}, past ${served.content}, which had served`);
   }
@@ -254,8 +257,7 @@ export class Admin {
     const wasTakenAway = (id: string) => withdrawn.has(id) || !truth.wishes[kind]?.targets.has(id);
     if (reason === "WaveFailed") {
       // This takes two unrelated mishaps: a mistyped secret restarts soaking containers, and a restore forgets why.
-      const failedAtMs = world.machines.get(device)?.failedAtMs[kind] ?? 0;
-      if (failedAtMs > this.#finishedAtMs && truth.restoredAtMs > failedAtMs) return true;
+      if (kind === "deployment" && this.#failedByTypoBeforeRestore(device)) return true;
       const started = truth.starts.filter((one) => one.kind === kind && one.atMs > this.#finishedAtMs);
       const gone = new Set(started.map(({ machine }) => machine.id).filter(wasTakenAway));
       return wasTakenAway(device) && 2 * gone.size > FIRST_WAVE_SIZE;
@@ -265,6 +267,15 @@ export class Admin {
     const reboots = canary.bootedAtMs.filter((atMs) => atMs > this.#finishedAtMs).length;
     const hasFailed = (canary.failedAtMs[kind] ?? 0) > this.#finishedAtMs || truth.failing(kind).includes(canary);
     return hasFailed || reboots >= 2 || wasTakenAway(device) || lost.has(canary);
+  }
+
+  /** Whether a mistyped secret caused a device's last failure, after everything had last finished and before a restore. */
+  #failedByTypoBeforeRestore(deviceId: string): boolean {
+    const { restoredAtMs, troubles } = this.#stage.truth;
+    const failure = troubles.findLast(({ machine, symptom }) => machine.id === deviceId && symptom === "deployment");
+    if (failure?.cause !== "secret") return false;
+    const reportedAtMs = failure.machine.failedAtMs.deployment ?? 0;
+    return reportedAtMs > this.#finishedAtMs && restoredAtMs > reportedAtMs;
   }
 
   /** A version is surely stable if most of ten devices, or of a smaller fleet, run it well. */

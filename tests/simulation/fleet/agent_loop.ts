@@ -58,6 +58,7 @@ interface Host extends Hardware {
 /** What a deployment's entry asks for. Only another content, revision or secret makes it another order. */
 interface Order {
   readonly content: number;
+  readonly images: readonly string[];
   readonly revision: number | undefined;
   readonly secretVersion: string | undefined;
   /** Whether the device was failing when the order came, and whether an earlier change had caused that. */
@@ -94,6 +95,7 @@ export class AgentLoop {
     this.#world = world;
     this.#podman = new Podman(machine, {
       nowMs: () => world.nowMs(),
+      onPull: (image) => this.#notePull(image),
       onBegin: (kind, content) => this.#noteBeginning(kind, content),
       onStart: (container, survives) => this.#noteStart(container, survives),
     });
@@ -223,7 +225,8 @@ export class AgentLoop {
     const isFix = wasFailing && !this.lacksImage && !machine.isUnhealthy;
     const isUnderWay = before?.content === content && before.hasBegun && this.statusOf(kind)?.phase === "progressing";
     const hasBegun = isUnderWay || machine.runs[kind]?.content === content;
-    this.#orders.set(kind, { content, revision, secretVersion, wasFailing, isFix, hasBegun });
+    const images = entry.workload.containers.map(({ image }) => image);
+    this.#orders.set(kind, { content, images, revision, secretVersion, wasFailing, isFix, hasBegun });
   }
 
   #noteSecret(version: string | undefined): void {
@@ -233,6 +236,13 @@ export class AgentLoop {
     this.secret = version && value;
     this.wasFailingBeforeSecret = this.isFailing;
     this.#machine.changed.secret = { fromMs: nowMs, untilMs: nowMs };
+  }
+
+  /** A device that has missed a release of a stack may first download a part that still has that release's tag. */
+  #notePull(image: string): void {
+    for (const [kind, { content, images }] of this.#orders) {
+      if (images.includes(image)) this.#noteBeginning(kind, content);
+    }
   }
 
   /** A change begins with its download, or with its container if the image is there already. */

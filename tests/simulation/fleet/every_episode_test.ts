@@ -5,3 +5,9 @@ testSeeds([...Array(41).keys(), 41, 43, 44, 57, 60, 61, 71, 76, 83, 93, 94, 97])
 
 // A release of only the server was blamed for the earlier failures of its client.
 testSeeds([7033]);
+
+// Devices that have missed a release of the job begin the next change by downloading that job.
+testSeeds([90911]);
+
+// A restore forgets that a mistyped secret has restarted the containers of a wave.
+testSeeds([20270181]);

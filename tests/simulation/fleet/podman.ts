@@ -35,7 +35,9 @@ interface Described extends EngineContainer {
 
 interface Observer {
   nowMs(): number;
-  /** An image is being downloaded, or a server or job starts. */
+  /** An image is being downloaded. */
+  onPull(image: string): void;
+  /** A server or job starts. */
   onBegin(kind: Deployment, content: number): void;
   /**
    * A container has started, or a stack has got another content beneath its running client.
@@ -70,7 +72,7 @@ export class Podman extends FakeEngine {
 
   override async pull(image: string, signal: AbortSignal, options?: PullOptions): Promise<string> {
     const [{ clock }, hardware, content] = [this, this.#hardware, contentIn(image)];
-    this.#observer.onBegin(deploymentOfImage(image), content);
+    this.#observer.onPull(image);
     const endsAtMs = this.#downloadEndsAtMs.get(image) ?? clock.nowMs() + hardware.traits.installS * 1_000;
     this.#downloadEndsAtMs.set(image, endsAtMs);
     while (clock.nowMs() < endsAtMs || !hardware.hasNetwork) await clock.sleep(0, signal);
