@@ -23,6 +23,10 @@ const STAYS_DOWN = "Devices retry where that can help, and otherwise stay down";
 const RECOVERY_MINUTES = RECOVERED_AFTER_MS / 60_000;
 export const STAYS_URGENT = `This stays urgent until the application has been up for ${RECOVERY_MINUTES} minutes`;
 const INTERMITTENT = `${INTERMITTENT_LABEL}=${INTERMITTENT_VALUE}`;
+const NEW_SITE_LINES = {
+  closed: "The site went dark before it had usual hours, so it may just be closed, like most other devices",
+  overdue: "The site is new, and is still dark two hours after most other devices came back",
+};
 
 export function outageFindings(view: FleetView, nowMs: number): Finding[] {
   const outages = view.counts.outages(nowMs);
@@ -42,7 +46,8 @@ export function isSilentAt(device: Device, site: string): boolean {
   return device.metadata.labels?.[SITE_LABEL] === site && silentFromMs(device) !== undefined;
 }
 
-function silentSiteFinding({ counts, isUrgent, pattern, silent, site }: SilentSite, view: FleetView): Finding {
+function silentSiteFinding(outage: SilentSite, view: FleetView): Finding {
+  const { counts, isUrgent, newSite, pattern, silent, site } = outage;
   const span = age(silent.lastMs - silent.firstMs + 1_000);
   const { advice, what } = {
     together: {
@@ -60,12 +65,13 @@ function silentSiteFinding({ counts, isUrgent, pattern, silent, site }: SilentSi
         "check the site's power and network",
     },
   }[pattern];
+  const newSiteLines = newSite === undefined ? [] : [NEW_SITE_LINES[newSite]];
   return {
     code: "SiteSilent",
     urgent: isUrgent,
     subject: `site/${site}`,
     what: `${silent.count} of ${counts.devices} devices ${what}`,
-    why: [...changeLines(view, (device) => isSilentAt(device, site)), advice],
+    why: [...changeLines(view, (device) => isSilentAt(device, site)), ...newSiteLines, advice],
     since: instantOf(silent.firstMs),
     next: CATCHES_UP,
     command: shell`fleetctl get devices -l ${SITE_LABEL}=${site}`,

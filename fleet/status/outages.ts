@@ -24,6 +24,8 @@ const ALL_AWAY_URGENT_AFTER_MS = 4 * 86_400_000;
 const FLEET_SILENT_WINDOW_MS = 3_600_000;
 /** If most of a site's devices go silent within this many ms, the site has probably lost power or its network. */
 const SITE_SILENT_WINDOW_MS = 5 * 60_000;
+/** How much later than most other devices a new site may come back from their usual hours off, in ms. */
+const NEW_SITE_OPENS_WITHIN_MS = 2 * 3_600_000;
 /**
  * The control plane is suspected only if more than this percentage of the fleet goes silent together. Devices that one
  * site's outage explains do not count.
@@ -51,6 +53,12 @@ export interface SilentSite {
   readonly pattern: "together" | "late" | "apart" | "packed";
   /** Whether the outage is between 10 minutes and 12 hours old. */
   readonly isRecent: boolean;
+  /**
+   * Set for a site that is too new to have usual hours, if those of the other devices decide whether it is urgent:
+   * * `closed`: most other devices are off as usual, or have been back for less than two hours.
+   * * `overdue`: they have been back for two hours, and the site has not followed. That is urgent for 12 hours.
+   */
+  readonly newSite: "closed" | "overdue" | undefined;
   readonly isUrgent: boolean;
 }
 
@@ -76,7 +84,8 @@ export interface Outages {
   readonly burst: Burst | undefined;
   /**
    * How many of the devices that went silent together (`burst`) no single site's outage can explain. It is their number
-   * minus the largest part of them that belongs to one site with a recent outage.
+   * minus the largest part of them that belongs to one site with a recent outage. The devices of new sites that have
+   * closed with the rest of the fleet do not count.
    */
   readonly scattered: number;
   /** Whether so many devices went silent across sites that the control plane is the likely cause. */
@@ -97,7 +106,8 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
     const windowMs = SITE_SILENT_WINDOW_MS + (counts.silenceLags.lastMs ?? 0);
     const silence = siteSilence(counts, windowMs, nowMs);
     if (silence !== undefined) {
-      silentSites.push({ site, counts, ...silence, isUrgent: silence.isRecent && silence.pattern !== "packed" });
+      const newSite = newSiteState(counts, silence, fleet, nowMs);
+      silentSites.push({ site, counts, ...silence, newSite, isUrgent: isSiteUrgent(silence, newSite) });
       continue;
     }
     const newlySilent = counts.silences.largestBurst(windowMs, fromMs, toMs)?.count ?? 0;
@@ -117,7 +127,41 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
   };
 }
 
-type SiteSilence = Omit<SilentSite, "site" | "counts" | "isUrgent">;
+type SiteSilence = Omit<SilentSite, "site" | "counts" | "newSite" | "isUrgent">;
+
+function isSiteUrgent({ isRecent, pattern }: SiteSilence, newSite: SilentSite["newSite"]): boolean {
+  if (newSite !== undefined) return newSite === "overdue";
+  return isRecent && pattern !== "packed";
+}
+
+/**
+ * Judges a new site's silence by the usual hours of the other devices, as a chain's shops keep similar hours. Returns
+ * undefined if the site is not new, or if those hours say nothing about its silence.
+ */
+function newSiteState(
+  site: StateCounts,
+  { pattern, silent }: SiteSilence,
+  fleet: StateCounts,
+  nowMs: number,
+): SilentSite["newSite"] {
+  const isNew = 2 * site.newcomers > site.silences.size;
+  if (!isNew || pattern === "packed") return undefined;
+  const countOthers = (count: (counts: StateCounts) => number) => count(fleet) - count(site);
+  // Shops open one after another, so the devices that are still off count together with those that are back.
+  const stillOff = countOthers((counts) => counts.offAsUsual(nowMs));
+  const areMostOffOr = (back: number) => 2 * (stillOff + back) > fleet.devices - site.devices;
+  // A device that was back before the site went dark says nothing about the site's hours.
+  const backWithin = (spanMs: number) => {
+    const fromMs = Math.max(silent.lastMs, nowMs - spanMs + 1);
+    return countOthers(({ reopenings }) => reopenings.countFrom(fromMs));
+  };
+  if (areMostOffOr(backWithin(NEW_SITE_OPENS_WITHIN_MS))) return "closed";
+  // Only a closing that has prevented or cut short a page leads to one. Otherwise a site that stays dark would page
+  // every morning.
+  const closedSoonAfter = countOthers(({ closings }) => closings.countUntil(silent.lastMs + SILENCE_URGENT_FOR_MS));
+  if (!areMostOffOr(closedSoonAfter)) return undefined;
+  return areMostOffOr(backWithin(NEW_SITE_OPENS_WITHIN_MS + SILENCE_URGENT_FOR_MS)) ? "overdue" : undefined;
+}
 
 /** Detects that a site is silent. If two patterns fit, it prefers a recent one, and then the sudden one. */
 function siteSilence(site: StateCounts, windowMs: number, nowMs: number): SiteSilence | undefined {
@@ -161,9 +205,10 @@ function isMostOf(site: StateCounts, count: number): boolean {
 }
 
 function countScattered({ count, firstMs, lastMs }: Burst, sites: readonly SilentSite[]): number {
-  const recentSites = sites.filter(({ isRecent }) => isRecent);
-  const explained = recentSites.map(({ counts }) => counts.silences.countBetween(firstMs, lastMs));
-  return count - explained.reduce((a, b) => Math.max(a, b), 0);
+  const partOfBurst = ({ counts }: SilentSite) => counts.silences.countBetween(firstMs, lastMs);
+  const closed = sites.filter(({ newSite }) => newSite === "closed").map(partOfBurst);
+  const failed = sites.filter(({ isRecent, newSite }) => isRecent && newSite !== "closed").map(partOfBurst);
+  return count - closed.reduce((a, b) => a + b, 0) - failed.reduce((a, b) => Math.max(a, b), 0);
 }
 
 /**

@@ -21,6 +21,8 @@ import { bestStateOf, isDeploymentOut } from "./outages.ts";
 import { readFleetView } from "./read_view.ts";
 
 const DAY = 1_440;
+/** For how many minutes a shop is closed. */
+const NIGHT = 780;
 const SHOP = { site: "harbour" };
 const VEHICLE = { intermittent: "true", site: "depot" };
 const ON_HOLD = { conditions: [conditionSince("OnHold", "True", DAY)] };
@@ -170,6 +172,88 @@ Deno.test("a site whose devices fell silent one by one can wait if most did so w
 Deno.test("new devices page if their site goes dark at once, or if the whole fleet is silent", async () => {
   assertEquals(await newShopFindings([[20, 60], [21, 60], [22, 60]]), ["SiteSilent!"]);
   assertEquals(await newShopFindings([[20, 60], [30, 60], [40, 60]], 0), ["DevicesSilent!", "SiteSilent"]);
+});
+
+/** Went off some minutes ago. On the two days before, it went off at the same time for 13 hours. */
+function closedFor(minutes: number): Partial<DeviceStatus> {
+  return { ...silentFor(minutes), absences: nightsUntil(minutes + DAY - NIGHT, 2) };
+}
+
+/** Came back some minutes ago from the last of some nights. */
+function openFor(minutes: number, nights = 3): Partial<DeviceStatus> {
+  return { livenessSince: ago(minutes * MINUTE_MS), absences: nightsUntil(minutes, nights) };
+}
+
+/** The absences of consecutive nights, oldest first. The last one ended some minutes ago. */
+function nightsUntil(minutes: number, nights: number) {
+  const ends = Array.from({ length: nights }, (_, index) => minutes + (nights - 1 - index) * DAY);
+  return ends.map((end) => ({ from: ago((end + NIGHT) * MINUTE_MS), until: ago(end * MINUTE_MS) }));
+}
+
+/** The findings about a fleet in which the devices of every site were enrolled some minutes before their last change. */
+async function chainFindings(groups: Devices[], enrolledMinutesBefore = 2 * DAY) {
+  const fleet = await fleetOf(...groups);
+  const { view } = await readFleetView(fleet.access);
+  for (const device of await fleet.store.list("Device")) {
+    const { metadata, status } = device;
+    if (metadata.labels?.site === undefined) continue;
+    const enrolledMs = Date.parse(status?.livenessSince ?? "") - enrolledMinutesBefore * MINUTE_MS;
+    const creationTimestamp = new Date(enrolledMs).toISOString();
+    view.putDevice(metadata.name, { ...device, metadata: { ...metadata, creationTimestamp } });
+  }
+  return checkedReport(view, FLEET_NOW_MS).findings;
+}
+
+/** Whether anything is urgent if a new shop has been dark for some minutes, beside these other devices. */
+async function newShopPages(darkMinutes: number, ...others: Devices[]) {
+  const findings = await chainFindings([[3, silentFor(darkMinutes), SHOP], ...others]);
+  return findings.some(({ urgent }) => urgent);
+}
+
+Deno.test("a new site can wait while most other devices are off as usual", async () => {
+  assertEquals(await newShopPages(20, [4, closedFor(20)], [3, {}]), false);
+  assertEquals(await newShopPages(20, [4, closedFor(20)], [4, {}]), true);
+  assertEquals(await newShopPages(20, [4, silentFor(20), VEHICLE], [1, {}]), true);
+});
+
+Deno.test("a site counts as new for three weeks", async () => {
+  for (const [minutes, expected] of [[21 * DAY - 1, false], [21 * DAY, false], [21 * DAY + 1, true]] as const) {
+    const findings = await chainFindings([[3, silentFor(20), SHOP], [4, closedFor(20)]], minutes);
+    assertEquals(findings.map(({ code, urgent }) => [code, urgent]), [["SiteSilent", expected]]);
+  }
+});
+
+Deno.test("a new site pages if it goes dark while the other devices are on, even just after their return", async () => {
+  assertEquals(await newShopPages(20, [4, openFor(240)]), true);
+  assertEquals(await newShopPages(20, [4, openFor(30)]), true);
+});
+
+Deno.test("a new site that stays dark is urgent for 12 hours, from two hours after the others' return", async () => {
+  for (const [open, expected] of [[0, false], [119, false], [120, true], [839, true], [840, false]] as const) {
+    assertEquals(await newShopPages(NIGHT + open, [4, openFor(open)]), expected, `after ${open} minutes`);
+  }
+});
+
+Deno.test("a new site that stays dark does not page while the others open one by one, or on later mornings", async () => {
+  assertEquals(await newShopPages(600, [2, closedFor(600)], [2, openFor(10)], [2, {}]), false);
+  assertEquals(await newShopPages(DAY + NIGHT + 180, [4, openFor(180)]), false);
+});
+
+Deno.test("a new site that stays dark after an outage of the whole fleet pages without a delay", async () => {
+  assertEquals(await newShopPages(600, [4, openFor(30, 1)]), true);
+});
+
+Deno.test("new sites that close together do not page for the fleet, and hide no other silence", async () => {
+  const closing: Devices[] = [[3, silentFor(20), { site: "airport" }], [12, closedFor(20)]];
+  assertEquals(await newShopPages(20, ...closing), false);
+  assertEquals(await newShopPages(20, ...closing, [3, silentFor(20)]), true);
+});
+
+Deno.test("the finding about a new site says why it can wait, and why it no longer can", async () => {
+  const [closed] = await chainFindings([[3, silentFor(20), SHOP], [4, closedFor(20)]]);
+  assertStringIncludes(closed?.why.join() ?? "", "may just be closed");
+  const [overdue] = await chainFindings([[3, silentFor(NIGHT + 120), SHOP], [4, openFor(120)]]);
+  assertStringIncludes(overdue?.why.join() ?? "", "still dark two hours after");
 });
 
 Deno.test("single intermittent devices are listed after a week", async () => {

@@ -4,11 +4,11 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { downtimeOf } from "../devices/applications.ts";
 import { type DeviceState, timedState } from "../devices/health/device_state.ts";
 import { isSilent } from "../devices/health/health.ts";
-import { USUAL_HOURS_SLACK_MS } from "../liveness/absences.ts";
+import { USUAL_HOURS_SLACK_MS, usuallyBackByMs } from "../liveness/absences.ts";
 import { outageTimes } from "../liveness/downtime.ts";
 import { isIntermittent } from "../liveness/intermittent.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
@@ -16,6 +16,11 @@ import { Timeline } from "../rollout/timeline.ts";
 
 /** A device that goes offline within this many ms of its enrollment has probably been packed for shipping. */
 const PACKED_WITHIN_MS = 86_400_000;
+/**
+ * For how many ms after its enrollment a device may lack usual hours. It needs two weeks to show its weekends, and may
+ * first spend one week in a parcel.
+ */
+const NEW_FOR_MS = 21 * 86_400_000;
 
 export type DevicesByState = Readonly<Record<DeviceState, number>>;
 
@@ -34,10 +39,16 @@ export class StateCounts {
   readonly silences = new Timeline();
   /** How many of the devices in `silences` fell silent within a day of their enrollment. */
   packed = 0;
+  /** How many of the devices in `silences` fell silent within three weeks of their enrollment. */
+  newcomers = 0;
   /**
    * When each device that is routinely switched off, such as overnight, is due back. `silences` has these devices too.
    */
   readonly usualReturns = new Timeline();
+  /** For each online device whose last long absence began at its usual hour, when that absence began. */
+  readonly closings = new Timeline();
+  /** When each device in `closings` came back. */
+  readonly reopenings = new Timeline();
   /** When each offline device that is marked as intermittent (only sometimes connected) becomes overdue. */
   readonly intermittentReturns = new Timeline();
   /**
@@ -65,6 +76,7 @@ export class StateCounts {
     // The time is negative for a device that was already silent when its resource was imported.
     const enrolledForMs = fromMs - Date.parse(device.metadata.creationTimestamp);
     if (enrolledForMs >= 0 && enrolledForMs <= PACKED_WITHIN_MS) this.packed += by;
+    if (enrolledForMs >= 0 && enrolledForMs <= NEW_FOR_MS) this.newcomers += by;
     if (excuse === "usualHours") this.usualReturns.add(fromMs, by);
     // A site's devices are normally switched on one after another. If the site fails overnight, they therefore become
     // overdue at different times. Allow for that spread, so that their silence is still recognized as one outage.
@@ -74,11 +86,21 @@ export class StateCounts {
   #addOnline({ metadata, status }: Device, by: 1 | -1): void {
     this.online += by;
     if (isIntermittent(metadata)) this.intermittentOnline += by;
+    else if (status !== undefined) this.#addReopening(status, by);
     const outage = outageTimes(downtimeOf(status));
     if (outage === undefined) return;
     this.#urgentFrom.add(outage.urgentFromMs, by);
     if (outage.urgentUntilMs === Infinity) this.down.add(Date.parse(outage.since), by);
     else this.#urgentUntil.add(outage.urgentUntilMs, by);
+  }
+
+  #addReopening(status: DeviceStatus, by: 1 | -1): void {
+    const absence = status.absences?.at(-1);
+    if (absence === undefined) return;
+    const whileOff: DeviceStatus = { ...status, liveness: "Stale", livenessSince: absence.from };
+    if (usuallyBackByMs(whileOff) === undefined) return;
+    this.closings.add(Date.parse(absence.from), by);
+    this.reopenings.add(Date.parse(absence.until), by);
   }
 
   /** The latest time at which a device's outage became urgent, or 0. */
