@@ -69,6 +69,7 @@ const rollout = {
   good: optional(flag),
   died: optional(object({ at: instant, devices: list(deviceId, HISTORY_DEAD_MAX, 1) })),
   heldBy: optional(reason),
+  atCanaries: optional(integer(0)),
   artifacts: optional(list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1)),
   podmanV0: optional(podmanV0),
 };
@@ -116,10 +117,15 @@ export type RolloutHistoryRecord = {
    */
   readonly died?: { readonly at: string; readonly devices: string[] };
   /**
-   * The reason of the hold that stops the rollout, or that stopped it when it ended, such as `CanaryFailed`. Earlier
-   * operators did not record this.
+   * The reason of the hold that stops the rollout, or that stopped it when it ended, such as `CanaryFailed`. A canary's
+   * failure stays here if that canary is then put on hold. Earlier operators did not record this.
    */
   readonly heldBy?: string;
+  /**
+   * How many canaries the rollout has chosen, if it has not got past them. Absent once the other devices may start.
+   * Earlier operators did not record this.
+   */
+  readonly atCanaries?: number;
   /** The agent binaries that a release rolled out. Earlier operators did not record them. */
   readonly artifacts?: ReleaseArtifact[];
   /**

@@ -7,26 +7,18 @@
 import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { HoldReason } from "../../contracts/rollouts/rollout_record.ts";
 import { isOnHold } from "../devices/holds.ts";
 import { STAGED } from "./staged.ts";
 import type { FleetAccess, Listing } from "../ports/fleet_access.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { isPlacedOn } from "../resources/placement.ts";
-import { lineageOf } from "../rollout/rollout_history.ts";
+import { FAILED_CANARY_HOLDS, lineageOf } from "../rollout/rollout_history.ts";
 import { versionOf } from "../history/content.ts";
 import type { RollbackTarget } from "../history/rollback_targets.ts";
 
-/** The holds that show a version to be bad, even if its canaries are most of the online devices. */
-const FAILED_CANARY_HOLDS: ReadonlySet<string> = new Set<HoldReason>([
-  "CanaryFailed",
-  "CanaryRestarted",
-  "CanarySilent",
-]);
-
 /**
- * Finds the newest version that has served the fleet, and that a return to `destination` would skip. A version has
- * served if it harmed no devices, and more devices ran it than half of the targets that are online and not on hold now.
+ * Finds the newest version that has served the fleet, and that a return to `destination` would skip. A version that
+ * has harmed devices does not count.
  *
  * @param resource The release or deployment, with the targets that it will have after the undo
  * @param readDevices Reads all devices. It is called only if the undo skips a version that some device has run
@@ -42,8 +34,30 @@ export async function readSkippedVersion(
   const own = found.filter(({ uid }) => uid === resourceIdentity(metadata).uid);
   const skipped = rolloutsBetween(destination, versionOf(spec), own).filter(({ current }) => current > 0);
   if (skipped.length === 0) return { found: undefined, problem };
-  const present = (await readDevices()).filter((device) => isPresentTarget(resource, device, fleet.nowMs()));
-  return { found: skipped.find(({ current }) => 2 * current > present.length), problem };
+  const targets = (await readDevices()).filter((device) => isTarget(resource, device));
+  return { found: findServed(skipped, targets, fleet.nowMs()), problem };
+}
+
+/**
+ * Finds the first rollout that has served: more devices ran its version than half of the targets that are online and
+ * not on hold now. At night, a single canary would be enough for that. So while most targets are off, a rollout that
+ * stayed with a few canaries does not count.
+ */
+function findServed(
+  rollouts: readonly RolloutHistoryRecord[],
+  targets: readonly Device[],
+  nowMs: number,
+): RolloutHistoryRecord | undefined {
+  const online = targets.filter(({ status }) => status?.liveness === "Online");
+  const present = online.filter((device) => !isOnHold(device, nowMs));
+  const areMostOff = 2 * online.length < targets.length;
+  const candidates = areMostOff ? rollouts.filter((rollout) => !stayedWithFewCanaries(rollout)) : rollouts;
+  return candidates.find(({ current }) => 2 * current > present.length);
+}
+
+/** Whether a rollout never got past its canaries, and they were at most half of its targets. */
+function stayedWithFewCanaries({ atCanaries, targets }: RolloutHistoryRecord): boolean {
+  return atCanaries !== undefined && 2 * atCanaries <= targets;
 }
 
 /**
@@ -75,9 +89,8 @@ function wentBadly({ died, heldBy = "" }: RolloutHistoryRecord): boolean {
   return died !== undefined || FAILED_CANARY_HOLDS.has(heldBy);
 }
 
-function isPresentTarget(resource: StagedResource, device: Device, nowMs: number): boolean {
-  if (device.status?.liveness !== "Online" || isOnHold(device, nowMs)) return false;
+function isTarget(resource: StagedResource, device: Device): boolean {
   // Several releases can select a device, and only the one with the highest priority targets it.
-  if (resource.kind === "AgentRelease") return device.status.desiredRelease === resource.metadata.name;
+  if (resource.kind === "AgentRelease") return device.status?.desiredRelease === resource.metadata.name;
   return isPlacedOn(resource, device);
 }

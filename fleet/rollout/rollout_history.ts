@@ -16,7 +16,7 @@ import {
 import { HISTORY_DEAD_MAX } from "../../contracts/core/limits.ts";
 import type { StoredMetadata } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
+import type { HoldReason, RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { type Block, imagesCell, numberColumn, optional, section, tableBlock, toned } from "../display/blocks.ts";
 import { ageOf, joined, withDetail } from "../display/format.ts";
 import { imagesOf } from "../display/images.ts";
@@ -36,6 +36,13 @@ export interface Versioned {
 const COUNTS = ["targets", "current", "failed", "rolledBack", "quarantined", "lost", "ineligible"] as const;
 type RolloutCounts = Pick<RolloutHistoryRecord, (typeof COUNTS)[number]>;
 
+/** The holds that show a version to be bad, even if its canaries are most of the online devices. */
+export const FAILED_CANARY_HOLDS: ReadonlySet<string> = new Set<HoldReason>([
+  "CanaryFailed",
+  "CanaryRestarted",
+  "CanarySilent",
+]);
+
 /** When a rollout started and how it went. */
 export interface RolloutOutcome {
   readonly startMs: number;
@@ -48,6 +55,8 @@ export interface RolloutOutcome {
   readonly acceptedAt?: string | undefined;
   /** The reason of the hold that stops the rollout now. */
   readonly heldBy?: string | undefined;
+  /** How many canaries the rollout has chosen. Undefined once the other devices may start. */
+  readonly atCanaries?: number | undefined;
 }
 
 /** A release or deployment, and how many of its devices were in each state at one moment. */
@@ -63,8 +72,22 @@ export function outcomeOf(record: RolloutRecord, facts: RolloutFacts): RolloutOu
   const diedAtMs = (id: string) => facts.targets.get(id)?.silentSinceMs ?? facts.targets.get(id)?.tookAtMs ?? 0;
   const at = new Date(dead.reduce((last, id) => Math.max(last, diedAtMs(id)), 0)).toISOString();
   const died = dead.length === 0 ? undefined : { at, devices: dead.slice(0, HISTORY_DEAD_MAX) };
-  const { hold, proceededAt: acceptedAt, startedAt } = record;
-  return { startMs: Date.parse(startedAt), verdict: verdictOn(record), died, acceptedAt, heldBy: hold?.reason };
+  const { canaries, hold, phase, proceededAt: acceptedAt, startedAt } = record;
+  const startMs = Date.parse(startedAt);
+  const atCanaries = phase === "Starting" || phase === "Canaries" ? canaries : undefined;
+  return { startMs, verdict: verdictOn(record), died, acceptedAt, heldBy: hold?.reason, atCanaries };
+}
+
+/**
+ * Returns the reason of a hold as the history keeps it. If somebody puts a failed canary on hold to debug it, the
+ * rollout's hold becomes `CanaryWithdrawn`. The version is no better for that, so the history keeps the failure.
+ *
+ * @param recorded The reason that the history has so far
+ * @param live The reason of the hold that stops the rollout now
+ */
+export function nextHeldBy(recorded: string | undefined, live: string | undefined): string | undefined {
+  const hidesFailure = live === "CanaryWithdrawn" && FAILED_CANARY_HOLDS.has(recorded ?? "");
+  return hidesFailure ? recorded : live;
 }
 
 /**
@@ -152,10 +175,11 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   for (const snapshot of snapshots) {
     const known = rolloutOf(snapshot.resource, records);
     const furthest = known === undefined || shouldReplaceCounts(snapshot, known) ? recordOf(snapshot, known) : known;
-    const { resource: { spec: { artifacts, podmanV0 } }, heldBy, verdict } = snapshot;
+    const { resource: { spec: { artifacts, podmanV0 } }, atCanaries, verdict } = snapshot;
+    const heldBy = nextHeldBy(known?.heldBy, snapshot.heldBy);
     const good = verdict === undefined ? furthest.good : verdict === "good";
     // The artifacts and the workload are always copied from the spec, so that the record has the latest URLs.
-    const next = withDeaths(defined({ ...furthest, good, heldBy, artifacts, podmanV0 }), snapshot);
+    const next = withDeaths(defined({ ...furthest, good, heldBy, atCanaries, artifacts, podmanV0 }), snapshot);
     records[known === undefined ? records.length : records.indexOf(known)] = next;
     // When a person accepts failures with the `proceed` command, that also covers earlier tries of the same version.
     for (const [index, record] of records.entries()) {

@@ -16,6 +16,7 @@ import type { StagedKind, StagedResource } from "../../fleet/ports/resource_stor
 import { changeRecords, storedChange } from "../../fleet/history/changes.ts";
 import { withoutWorkload } from "../../fleet/history/workloads.ts";
 import {
+  nextHeldBy,
   nextRollouts,
   type RolloutCount,
   type RolloutOutcome,
@@ -107,7 +108,13 @@ export class RolloutHistory {
    */
   onOutcome(name: string, outcome: RolloutOutcome): void {
     const known = this.#outcomes.get(name);
-    const next = { ...outcome, verdict: outcome.verdict ?? known?.verdict, died: outcome.died ?? known?.died };
+    const next = {
+      ...outcome,
+      verdict: outcome.verdict ?? known?.verdict,
+      died: outcome.died ?? known?.died,
+      // A canary can be put on hold before its failure has been written to the history.
+      heldBy: nextHeldBy(known?.heldBy, outcome.heldBy),
+    };
     if (sameJson(next, known)) return;
     this.#outcomes.set(name, next);
     this.#stale.add(name);

@@ -61,6 +61,7 @@ type Outcome = Partial<RolloutHistoryRecord>;
 const STABLE = { good: true, current: 4 };
 const SERVED = { current: 3 };
 const DIED = { ...SERVED, died: { at: ago(0), devices: ["d0"] } };
+const AT_CANARY = { current: 1, targets: 4, atCanaries: 1 };
 const FOUR_ONLINE = [{}, {}, {}, {}];
 const OFFLINE = { liveness: "Lost" } as const;
 const ON_HOLD = { localHold: { reason: "repair", until: ago(-3_600_000) } };
@@ -75,6 +76,17 @@ const SKIPS: Record<string, [generations: number[], [tag: string, Outcome][], Pa
   "the other targets are offline or on hold": [[2, 1], [["2", { current: 1 }]], [{}, OFFLINE, ON_HOLD]],
   "no target is online": [[2, 1], [["2", { current: 1 }]], [OFFLINE, OFFLINE]],
   "no target is online, and none ran the version": [[1], [["2", { current: 0 }]], [OFFLINE]],
+  "no target is online, and the version stayed with its canary": [[1], [["2", AT_CANARY]], [OFFLINE, OFFLINE]],
+  "most targets are off, and the version stayed with its canary": [[1], [["2", AT_CANARY]], [{}, OFFLINE, OFFLINE]],
+  "half of the targets are off, and the canary is the other half": [[2, 1], [["2", AT_CANARY]], [{}, OFFLINE]],
+  "most targets are on hold, and the canary is the rest": [[2, 1], [["2", AT_CANARY]], [{}, ON_HOLD, ON_HOLD]],
+  "no target is online, and half were canaries": [[1], [["2", { current: 2, targets: 4, atCanaries: 2 }]], [OFFLINE]],
+  "no target is online, and most were canaries": [[2, 1], [["2", { ...SERVED, targets: 5, atCanaries: 3 }]], [OFFLINE]],
+  "no target is online, and only a retry stayed with its canary": [
+    [2, 1],
+    [["2", SERVED], ["3", AT_CANARY], ["2", AT_CANARY]],
+    [OFFLINE],
+  ],
   "installs failed on other devices": [[2, 1], [["2", { ...SERVED, failed: 3, heldBy: "BrakeApplied" }]]],
   "devices died": [[1], [["2", DIED]]],
   "a canary failed": [[1], [["2", { ...SERVED, heldBy: "CanaryFailed" }]]],
