@@ -6,8 +6,8 @@
 import { randomBytes } from "node:crypto";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
-import { backUp } from "../../fleetctl/nats/backup.ts";
-import { Folder } from "../../fleetctl/nats/folder.ts";
+import { backUp } from "../../fleetctl/nats/backup/backup.ts";
+import { Folder } from "../../fleetctl/nats/folder/folder.ts";
 import { forEachConcurrently } from "../../lib/async.ts";
 import type { Bus, BusEntry } from "../../lib/bus/port.ts";
 import { bytes } from "../bytes.ts";

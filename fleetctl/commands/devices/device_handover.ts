@@ -37,9 +37,9 @@ import { type ChangeOptions, requireConfirmation, reviewConsequence, willAsk } f
 import { noteRemovals, predictLosses } from "../../changes/removals.ts";
 import { changeFields } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
-import { ownFolder, passwordDevices } from "../../nats/control_files.ts";
-import { deletePassword } from "../../nats/device_passwords.ts";
-import type { Folder } from "../../nats/folder.ts";
+import { ownFolder, passwordDevices } from "../../nats/folder/control_files.ts";
+import { deletePassword } from "../../nats/devices/device_passwords.ts";
+import type { Folder } from "../../nats/folder/folder.ts";
 import { note, withProgress } from "../../render/terminal.ts";
 import { type CommandContext, type CommandRunner, requireActiveStore } from "../../runner.ts";
 import { dropExposed, isExposed, ownSecrets, setAgainText } from "../../secrets/own_secrets.ts";

@@ -44,8 +44,8 @@ import { collect, decodeArgument, outputOption, type OutputOptions, parseSelecto
 import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
 import { unusedGroupWarnings } from "../../changes/unused_groups.ts";
 import { EXIT } from "../../errors.ts";
-import { ownFolder, readPlan } from "../../nats/control_files.ts";
-import { Folder } from "../../nats/folder.ts";
+import { ownFolder, readPlan } from "../../nats/folder/control_files.ts";
+import { Folder } from "../../nats/folder/folder.ts";
 import { deviceUrls } from "../../nats/plan.ts";
 import { renderTable } from "../../render/table.ts";
 import { note } from "../../render/terminal.ts";

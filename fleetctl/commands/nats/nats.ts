@@ -38,12 +38,12 @@ import {
   type RestoreOptions,
   STILL_CONNECTED,
   whyServerIsTooOld,
-} from "../../nats/backup.ts";
-import { findKeysProblem } from "../../nats/backup_keys.ts";
-import { expiryWarnings } from "../../nats/certificates.ts";
-import { type CheckedLogin, checkLogin, checkServer } from "../../nats/check_server.ts";
-import { CA_FILE, readPlan, savedSecrets, seedFile } from "../../nats/control_files.ts";
-import { Folder } from "../../nats/folder.ts";
+} from "../../nats/backup/backup.ts";
+import { findKeysProblem } from "../../nats/backup/backup_keys.ts";
+import { expiryWarnings } from "../../nats/folder/certificates.ts";
+import { type CheckedLogin, checkLogin, checkServer } from "../../nats/check/check_server.ts";
+import { CA_FILE, readPlan, savedSecrets, seedFile } from "../../nats/folder/control_files.ts";
+import { Folder } from "../../nats/folder/folder.ts";
 import { deviceUrls } from "../../nats/plan.ts";
 import { serverConfig } from "../../nats/server_config.ts";
 import { unpatchedWarning } from "../../nats/server_versions.ts";

@@ -7,7 +7,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { join, resolve } from "node:path";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { toKebabCase } from "../../../fleet/display/format.ts";
-import { readServedSettings, type ServedSettings } from "../../nats/served.ts";
+import { readServedSettings, type ServedSettings } from "../../nats/folder/served.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import { decodeWrittenText } from "../../../lib/config/written_text.ts";
 import { certificatesIn } from "../../../lib/http/trusted_authorities.ts";
@@ -23,7 +23,7 @@ import {
   expiryWarnings,
   otherNames,
   validity,
-} from "../../nats/certificates.ts";
+} from "../../nats/folder/certificates.ts";
 import {
   CA_FILE,
   passwordDevices,
@@ -31,11 +31,11 @@ import {
   RECEIPT_KEY,
   SITE_TLS,
   writeControlFiles,
-} from "../../nats/control_files.ts";
-import { type FleetTrust, NO_MOVES, readFleetTrust } from "../../nats/device_trust.ts";
-import { Folder } from "../../nats/folder.ts";
-import { backupDueText, commitChange, previewChange } from "../../nats/folder_change.ts";
-import { findLockouts } from "../../nats/lockouts.ts";
+} from "../../nats/folder/control_files.ts";
+import { type FleetTrust, NO_MOVES, readFleetTrust } from "../../nats/devices/device_trust.ts";
+import { Folder } from "../../nats/folder/folder.ts";
+import { backupDueText, commitChange, previewChange } from "../../nats/folder/folder_change.ts";
+import { findLockouts } from "../../nats/devices/lockouts.ts";
 import { address, DEFAULT_FOLDER, type Plan, plan as planDecoder, PLAN_DEFAULTS, serverName } from "../../nats/plan.ts";
 import { note } from "../../render/terminal.ts";
 import { type CommandRunner, type FleetctlWorld, requireActiveStore } from "../../runner.ts";

@@ -25,7 +25,7 @@ import { collect, decodeArgument } from "../../arguments.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
 import { parseServers } from "../../connection/settings.ts";
 import { EXIT } from "../../errors.ts";
-import { readMovingDevices } from "../../nats/moving_devices.ts";
+import { readMovingDevices } from "../../nats/devices/moving_devices.ts";
 import { note, type Terminal } from "../../render/terminal.ts";
 import { type CommandRunner, requireActiveStore } from "../../runner.ts";
 

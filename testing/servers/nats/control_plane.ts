@@ -4,8 +4,8 @@
  * @module
  */
 import { ACCOUNTS, USERS } from "../../../fleetctl/nats/accounts.ts";
-import { ensurePassword, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
-import { Folder } from "../../../fleetctl/nats/folder.ts";
+import { ensurePassword, writeControlFiles } from "../../../fleetctl/nats/folder/control_files.ts";
+import { Folder } from "../../../fleetctl/nats/folder/folder.ts";
 import { type Plan, PLAN_DEFAULTS } from "../../../fleetctl/nats/plan.ts";
 import { findConnections, kick } from "../../../lib/bus/admin/server_connections.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";

@@ -1,9 +1,9 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
 import { FLEET_SIZE_MAX } from "../../../contracts/core/limits.ts";
-import { CERTIFICATE_RENEW_DAYS, CERTIFICATE_VALID_DAYS } from "../../../fleetctl/nats/certificates.ts";
-import { readPlan, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
-import { Folder } from "../../../fleetctl/nats/folder.ts";
+import { CERTIFICATE_RENEW_DAYS, CERTIFICATE_VALID_DAYS } from "../../../fleetctl/nats/folder/certificates.ts";
+import { readPlan, writeControlFiles } from "../../../fleetctl/nats/folder/control_files.ts";
+import { Folder } from "../../../fleetctl/nats/folder/folder.ts";
 import { isPatched } from "../../../fleetctl/nats/server_versions.ts";
 import { isOlderVersion } from "../../../lib/bus/nats_core.ts";
 import { loadConfig } from "../../../operator/config.ts";

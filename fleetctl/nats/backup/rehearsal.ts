@@ -5,16 +5,16 @@
  * @module
  */
 import { randomBytes } from "node:crypto";
-import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
-import { API_PREFIX, RESTORE_HOLD_STREAM } from "../../contracts/subjects.ts";
-import { hasEntries } from "../../lib/bus/admin/archive/entries.ts";
-import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
+import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
+import { API_PREFIX, RESTORE_HOLD_STREAM } from "../../../contracts/subjects.ts";
+import { hasEntries } from "../../../lib/bus/admin/archive/entries.ts";
+import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import {
   BACKUP_CHUNK_BYTES,
   BACKUP_STALL_MS,
   type StreamFacts,
   writeArchive,
-} from "../../lib/bus/admin/stream_archive.ts";
+} from "../../../lib/bus/admin/stream_archive.ts";
 
 const TRIAL_PREFIX = "FLEET_RESTORE_TRIAL_";
 

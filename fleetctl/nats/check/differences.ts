@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { partialList } from "../../fleet/display/format.ts";
-import { isOlderVersion } from "../../lib/bus/nats_core.ts";
-import { ACCOUNTS, type ServerAccount, type ServerUser } from "./accounts.ts";
-import type { ServerConfig } from "./server_config.ts";
+import { partialList } from "../../../fleet/display/format.ts";
+import { isOlderVersion } from "../../../lib/bus/nats_core.ts";
+import { ACCOUNTS, type ServerAccount, type ServerUser } from "../accounts.ts";
+import type { ServerConfig } from "../server_config.ts";
 
 /** The settings that NATS reports for a `VARZ` monitoring request. It omits values that are false or 0. */
 export interface ReportedSettings {

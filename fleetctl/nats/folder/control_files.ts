@@ -6,14 +6,14 @@
  * @module
  */
 import { randomBytes } from "node:crypto";
-import { accepts } from "../../contracts/core/codec.ts";
-import { isFleetError } from "../../contracts/core/errors.ts";
-import { deviceId as deviceIdFormat } from "../../contracts/core/formats.ts";
-import { HELP_DESK_USER } from "../../contracts/subjects.ts";
-import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/logins/callout_settings.ts";
-import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/admin/callout_keys.ts";
-import { viewerUser } from "../../lib/bus/read_only.ts";
-import { EVICTOR_USER, REGISTRY_USER, USERS } from "./accounts.ts";
+import { accepts } from "../../../contracts/core/codec.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { deviceId as deviceIdFormat } from "../../../contracts/core/formats.ts";
+import { HELP_DESK_USER } from "../../../contracts/subjects.ts";
+import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../../fleet/logins/callout_settings.ts";
+import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../../lib/bus/admin/callout_keys.ts";
+import { viewerUser } from "../../../lib/bus/read_only.ts";
+import { EVICTOR_USER, REGISTRY_USER, USERS } from "../accounts.ts";
 import { certificateProblem, certify, generatePrivateKey, needsRenewal, validity } from "./certificates.ts";
 import { Folder } from "./folder.ts";
 import {
@@ -24,8 +24,8 @@ import {
   serverName,
   serverUrls,
   tokenSettingsOf,
-} from "./plan.ts";
-import { configText, serverConfig, type ServerSecrets, settingIn } from "./server_config.ts";
+} from "../plan.ts";
+import { configText, serverConfig, type ServerSecrets, settingIn } from "../server_config.ts";
 
 export const PLAN_FILE = "plan.json";
 /** The file with the CA certificates that clients trust. */

@@ -6,12 +6,12 @@
  *
  * @module
  */
-import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
-import { REGISTRY_USER } from "./accounts.ts";
+import { certificatesIn } from "../../../lib/http/trusted_authorities.ts";
+import { REGISTRY_USER } from "../accounts.ts";
 import { AUTHORITY, CA_FILE, passwordDevices, PLAN_FILE, SERVER_CONFIG } from "./control_files.ts";
 import type { Folder } from "./folder.ts";
-import { address, hasCallout, type Plan, plan as planDecoder, serverName, tokenSettingsOf } from "./plan.ts";
-import { settingIn } from "./server_config.ts";
+import { address, hasCallout, type Plan, plan as planDecoder, serverName, tokenSettingsOf } from "../plan.ts";
+import { settingIn } from "../server_config.ts";
 
 /**
  * The addresses, data, logins and certificates that devices rely on. A field is undefined or empty if the control

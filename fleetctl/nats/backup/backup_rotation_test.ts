@@ -1,9 +1,9 @@
 import { assertEquals } from "@std/assert";
 import { basename } from "node:path";
-import { tempFolder } from "../../testing/temp_files.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 import { MANIFEST_FILE } from "./backup.ts";
 import { expiredBackups, rotateBackups } from "./backup_rotation.ts";
-import { Folder } from "./folder.ts";
+import { Folder } from "../folder/folder.ts";
 
 const nameAt = (ms: number) => new Date(ms).toISOString().replaceAll(":", "");
 const inMay = (day: number, hour = 0) => nameAt(Date.UTC(2026, 4, day, hour));

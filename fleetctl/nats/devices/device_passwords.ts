@@ -3,15 +3,15 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/core/errors.ts";
-import { readServedSettings } from "./served.ts";
-import { shell } from "../../lib/shell_command.ts";
-import { note } from "../render/terminal.ts";
-import { ensurePassword, readPlan, savedSecrets, writeServerConfigs } from "./control_files.ts";
-import type { Folder } from "./folder.ts";
-import { backupDueText, type ChangeContext, commitChange } from "./folder_change.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { readServedSettings } from "../folder/served.ts";
+import { shell } from "../../../lib/shell_command.ts";
+import { note } from "../../render/terminal.ts";
+import { ensurePassword, readPlan, savedSecrets, writeServerConfigs } from "../folder/control_files.ts";
+import type { Folder } from "../folder/folder.ts";
+import { backupDueText, type ChangeContext, commitChange } from "../folder/folder_change.ts";
 import { findLockouts } from "./lockouts.ts";
-import { hasCallout, type Plan } from "./plan.ts";
+import { hasCallout, type Plan } from "../plan.ts";
 
 /**
  * Adds a device's password to the control plane's folder and to the NATS servers' configurations. An existing password

@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { MANIFEST_FILE, whyNotABackup } from "./backup.ts";
-import { Folder } from "./folder.ts";
+import { Folder } from "../folder/folder.ts";
 
 Deno.test("a folder of backups is refused with the path of its newest complete backup", async () => {
   const dir = await Deno.makeTempDir();

@@ -6,15 +6,15 @@
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { isFleetError } from "../../contracts/core/errors.ts";
-import { osFileSystem } from "../../lib/durable/os_file_system.ts";
-import { replaceFile } from "../../lib/durable/replace_file.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
+import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { MANIFEST_FILE } from "./backup.ts";
 import { findForeignPart, isForeignPath, LINK_ADVICE } from "./backup_folder.ts";
-import { AUTHORITY, ownFolder, readPlan } from "./control_files.ts";
-import { type Folder, makeFolder } from "./folder.ts";
-import { LOCK_FILE, lockFolder } from "./folder_change.ts";
-import { DEFAULT_FOLDER } from "./plan.ts";
+import { AUTHORITY, ownFolder, readPlan } from "../folder/control_files.ts";
+import { type Folder, makeFolder } from "../folder/folder.ts";
+import { LOCK_FILE, lockFolder } from "../folder/folder_change.ts";
+import { DEFAULT_FOLDER } from "../plan.ts";
 
 /**
  * The subfolder of a backup that holds the copy of the control plane's folder. `install.sh --restore` expects it there.

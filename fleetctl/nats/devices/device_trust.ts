@@ -8,10 +8,15 @@
  *
  * @module
  */
-import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
-import { authorityDigest, type ServerMove, serverMove, type ServerTrust } from "../../contracts/devices/server_move.ts";
-import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/ports/fleet_access.ts";
-import type { Bus } from "../../lib/bus/port.ts";
+import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../../contracts/buckets.ts";
+import {
+  authorityDigest,
+  type ServerMove,
+  serverMove,
+  type ServerTrust,
+} from "../../../contracts/devices/server_move.ts";
+import { decodeEntry, type FleetAccess, reportedValue } from "../../../fleet/ports/fleet_access.ts";
+import type { Bus } from "../../../lib/bus/port.ts";
 import { type MovingDevice, readMovingDevices } from "./moving_devices.ts";
 
 export interface FleetTrust {

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { authorityDigest, type ServerMove } from "../../contracts/devices/server_move.ts";
-import { pure } from "../../testing/pure.ts";
+import { authorityDigest, type ServerMove } from "../../../contracts/devices/server_move.ts";
+import { pure } from "../../../testing/pure.ts";
 import { INSTALLED_TRUST, trustOf } from "./device_trust.ts";
 
 const [A, B] = [authorityDigest("A"), authorityDigest("B")];

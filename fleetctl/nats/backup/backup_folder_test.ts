@@ -2,13 +2,13 @@ import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { basename } from "node:path";
-import { acquireLock } from "../../lib/durable/process_lock.ts";
-import { inTempDir } from "../../testing/temp_files.ts";
+import { acquireLock } from "../../../lib/durable/process_lock.ts";
+import { inTempDir } from "../../../testing/temp_files.ts";
 import { MANIFEST_FILE, verifiedManifest } from "./backup.ts";
 import { lockBackups } from "./backup_folder.ts";
 import { findKeysProblem, savedAuthorityKey, saveKeys } from "./backup_keys.ts";
 import { rotateBackups, type Rotation } from "./backup_rotation.ts";
-import { Folder } from "./folder.ts";
+import { Folder } from "../folder/folder.ts";
 
 const NEVER = new AbortController().signal;
 const NOBODY = 65_534;

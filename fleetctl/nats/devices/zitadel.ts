@@ -5,11 +5,11 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { errorText, FleetError } from "../../contracts/core/errors.ts";
-import { bounded } from "../../contracts/core/formats.ts";
-import { ZITADEL_DEVICE_ROLE } from "../../lib/identity/identity_settings.ts";
-import { askIssuer, issuerEndpoint } from "../../lib/identity/issuer.ts";
-import { parseServiceKey } from "../../lib/identity/token_request.ts";
+import { errorText, FleetError } from "../../../contracts/core/errors.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import { ZITADEL_DEVICE_ROLE } from "../../../lib/identity/identity_settings.ts";
+import { askIssuer, issuerEndpoint } from "../../../lib/identity/issuer.ts";
+import { parseServiceKey } from "../../../lib/identity/token_request.ts";
 
 interface Enrollment {
   readonly issuer: string;

@@ -6,13 +6,13 @@
  */
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import type { Decoder } from "../../contracts/core/codec.ts";
-import { errorText, FleetError } from "../../contracts/core/errors.ts";
-import { decodeWrittenText, parseWrittenJson } from "../../lib/config/written_text.ts";
-import { syncDirectory } from "../../lib/durable/fsync.ts";
-import { osFileSystem } from "../../lib/durable/os_file_system.ts";
-import { replaceFile } from "../../lib/durable/replace_file.ts";
-import { inputError } from "../../lib/program.ts";
+import type { Decoder } from "../../../contracts/core/codec.ts";
+import { errorText, FleetError } from "../../../contracts/core/errors.ts";
+import { decodeWrittenText, parseWrittenJson } from "../../../lib/config/written_text.ts";
+import { syncDirectory } from "../../../lib/durable/fsync.ts";
+import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
+import { replaceFile } from "../../../lib/durable/replace_file.ts";
+import { inputError } from "../../../lib/program.ts";
 
 /**
  * Only the owner can access a new folder. The installer later grants access to the Unix group of the service that uses

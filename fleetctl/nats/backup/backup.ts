@@ -7,14 +7,14 @@
 import { createHash } from "node:crypto";
 import { createReadStream, existsSync } from "node:fs";
 import { join } from "node:path";
-import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
-import { type Decoded, list, map, object, oneOf, optional } from "../../contracts/core/codec.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
-import { instant, sha256Hex, shortText } from "../../contracts/core/formats.ts";
-import { OPERATOR_INFO_KEY } from "../../contracts/resources/operator_info.ts";
-import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
-import { BACKUP_RECORD_KEY, writeBackupRecord } from "../../fleet/access/backup_record.ts";
-import { counted, joined } from "../../fleet/display/format.ts";
+import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import { type Decoded, list, map, object, oneOf, optional } from "../../../contracts/core/codec.ts";
+import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
+import { instant, sha256Hex, shortText } from "../../../contracts/core/formats.ts";
+import { OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
+import { API_PREFIX, keySubject, streamName } from "../../../contracts/subjects.ts";
+import { BACKUP_RECORD_KEY, writeBackupRecord } from "../../../fleet/access/backup_record.ts";
+import { counted, joined } from "../../../fleet/display/format.ts";
 import {
   CALLOUT_HEARTBEAT_KEY,
   type KeyRecord,
@@ -22,27 +22,27 @@ import {
   type RevocationRecord,
   REVOCATIONS,
   type Stored,
-} from "../../fleet/logins/records.ts";
-import { keepReplacedKeys, keepRevocations } from "../../fleet/logins/revocations.ts";
-import { distrustTokens } from "../../fleet/logins/tokens.ts";
-import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
-import { busError } from "../../lib/bus/bus_error.ts";
-import { NatsBus } from "../../lib/bus/client/nats_bus.ts";
-import type { KvBucket } from "../../lib/bus/port.ts";
-import { isFollowed } from "../../lib/bus/buckets/republish.ts";
-import { saveBucket } from "../../lib/bus/admin/bucket_archive.ts";
-import { heartbeatStorage } from "../../lib/bus/admin/heartbeat_storage.ts";
-import { readRestoreHold, setRestoreHold } from "../../lib/bus/admin/restore_hold.ts";
+} from "../../../fleet/logins/records.ts";
+import { keepReplacedKeys, keepRevocations } from "../../../fleet/logins/revocations.ts";
+import { distrustTokens } from "../../../fleet/logins/tokens.ts";
+import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
+import { busError } from "../../../lib/bus/bus_error.ts";
+import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
+import type { KvBucket } from "../../../lib/bus/port.ts";
+import { isFollowed } from "../../../lib/bus/buckets/republish.ts";
+import { saveBucket } from "../../../lib/bus/admin/bucket_archive.ts";
+import { heartbeatStorage } from "../../../lib/bus/admin/heartbeat_storage.ts";
+import { readRestoreHold, setRestoreHold } from "../../../lib/bus/admin/restore_hold.ts";
 import {
   BACKUP_CHUNK_BYTES,
   readStreamFacts,
   type StreamFacts,
   writeArchive,
-} from "../../lib/bus/admin/stream_archive.ts";
-import { osFileSystem } from "../../lib/durable/os_file_system.ts";
-import { replaceFileWith } from "../../lib/durable/replace_file.ts";
+} from "../../../lib/bus/admin/stream_archive.ts";
+import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
+import { replaceFileWith } from "../../../lib/durable/replace_file.ts";
 import { requireOwnPath } from "./backup_folder.ts";
-import type { Folder } from "./folder.ts";
+import type { Folder } from "../folder/folder.ts";
 import { findFormatProblem, rehearse, type RestoredStream } from "./rehearsal.ts";
 
 export const MANIFEST_FILE = "backup.json";

@@ -5,14 +5,14 @@
  * @module
  */
 import { existsSync, statSync } from "node:fs";
-import { errorText, isFleetError } from "../../contracts/core/errors.ts";
-import { authorityDigest, type ServerTrust } from "../../contracts/devices/server_move.ts";
-import { counted, someNames } from "../../fleet/display/format.ts";
-import type { ServedSettings } from "./served.ts";
-import { certificatesIn, readTrustedAuthorities } from "../../lib/http/trusted_authorities.ts";
-import { shell } from "../../lib/shell_command.ts";
-import { anchorsOf, coveredHosts, findRejectionReason, lastIssuer } from "./certificates.ts";
-import { AUTHORITY } from "./control_files.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { authorityDigest, type ServerTrust } from "../../../contracts/devices/server_move.ts";
+import { counted, someNames } from "../../../fleet/display/format.ts";
+import type { ServedSettings } from "../folder/served.ts";
+import { certificatesIn, readTrustedAuthorities } from "../../../lib/http/trusted_authorities.ts";
+import { shell } from "../../../lib/shell_command.ts";
+import { anchorsOf, coveredHosts, findRejectionReason, lastIssuer } from "../folder/certificates.ts";
+import { AUTHORITY } from "../folder/control_files.ts";
 import { type FleetTrust, INSTALLED_TRUST, NO_MOVES } from "./device_trust.ts";
 
 const EVERY_ADDRESS = ["0.0.0.0", "::"];

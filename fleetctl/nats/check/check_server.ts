@@ -5,12 +5,12 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { errorText, isFleetError } from "../../contracts/core/errors.ts";
-import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
-import type { EncryptionKey } from "../../lib/bus/admin/callout_keys.ts";
-import type { NatsBus } from "../../lib/bus/client/nats_bus.ts";
-import type { BusOptions } from "../../lib/bus/nats_settings.ts";
-import { ACCOUNTS, namedUsers, USERS } from "./accounts.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { USER_INFO_SUBJECT } from "../../../contracts/subjects.ts";
+import type { EncryptionKey } from "../../../lib/bus/admin/callout_keys.ts";
+import type { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
+import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
+import { ACCOUNTS, namedUsers, USERS } from "../accounts.ts";
 import {
   accountDifferences,
   type ReportedAccount,
@@ -20,7 +20,7 @@ import {
   userDifferences,
   versionDifferences,
 } from "./differences.ts";
-import type { ServerConfig } from "./server_config.ts";
+import type { ServerConfig } from "../server_config.ts";
 
 const CALLOUT_SUBJECT = "$SYS.REQ.USER.AUTH";
 

@@ -8,13 +8,13 @@
  * @module
  */
 import { dirname, join } from "node:path";
-import { decodeError } from "../../contracts/core/codec.ts";
-import { counted } from "../../fleet/display/format.ts";
-import { systemClock } from "../../lib/deadline.ts";
-import { osFileSystem } from "../../lib/durable/os_file_system.ts";
-import { acquireLockNoFollow, type ProcessLock } from "../../lib/durable/process_lock.ts";
-import { removeStaleTemps } from "../../lib/durable/replace_file.ts";
-import { note, type Terminal, withProgress } from "../render/terminal.ts";
+import { decodeError } from "../../../contracts/core/codec.ts";
+import { counted } from "../../../fleet/display/format.ts";
+import { systemClock } from "../../../lib/deadline.ts";
+import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
+import { acquireLockNoFollow, type ProcessLock } from "../../../lib/durable/process_lock.ts";
+import { removeStaleTemps } from "../../../lib/durable/replace_file.ts";
+import { note, type Terminal, withProgress } from "../../render/terminal.ts";
 import { passwordDevices, SERVER_CONFIG } from "./control_files.ts";
 import { Folder, makeFolder } from "./folder.ts";
 

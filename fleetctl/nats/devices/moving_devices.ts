@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { defined } from "../../contracts/core/defined.ts";
-import { type DeviceInfo, deviceInfo } from "../../contracts/devices/device.ts";
-import { isFleetError } from "../../contracts/core/errors.ts";
-import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/ports/fleet_access.ts";
-import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
-import type { Bus } from "../../lib/bus/port.ts";
+import { BUCKETS, documentMaxBytes } from "../../../contracts/buckets.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { type DeviceInfo, deviceInfo } from "../../../contracts/devices/device.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { decodeEntry, type FleetAccess, reportedValue } from "../../../fleet/ports/fleet_access.ts";
+import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../../fleet/logins/records.ts";
+import type { Bus } from "../../../lib/bus/port.ts";
 
 /** What a device has reported about its move to new servers, or the reason why there is no report. */
 export type MovingDevice =

@@ -8,9 +8,9 @@
  */
 import { lstatSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
-import type { ProcessLock } from "../../lib/durable/process_lock.ts";
-import { type Folder, makeFolder } from "./folder.ts";
-import { LOCK_FILE, lockFolder } from "./folder_change.ts";
+import type { ProcessLock } from "../../../lib/durable/process_lock.ts";
+import { type Folder, makeFolder } from "../folder/folder.ts";
+import { LOCK_FILE, lockFolder } from "../folder/folder_change.ts";
 
 const GROUP_AND_OTHERS = 0o077;
 export const LINK_ADVICE = "if you trust what it leads to, copy the backup with 'cp -rL' and restore the copy";

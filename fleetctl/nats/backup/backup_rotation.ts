@@ -5,16 +5,16 @@
  */
 import { existsSync, statfsSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { BUCKET_SPECS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/core/errors.ts";
-import { streamName } from "../../contracts/subjects.ts";
-import { readStreamFacts } from "../../lib/bus/admin/stream_archive.ts";
-import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
+import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { streamName } from "../../../contracts/subjects.ts";
+import { readStreamFacts } from "../../../lib/bus/admin/stream_archive.ts";
+import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { isDataLostBetween, MANIFEST_FILE } from "./backup.ts";
 import { isForeignPath, lockBackups } from "./backup_folder.ts";
 import { savedAuthorityKey } from "./backup_keys.ts";
-import { Folder } from "./folder.ts";
-import { serverName } from "./plan.ts";
+import { Folder } from "../folder/folder.ts";
+import { serverName } from "../plan.ts";
 
 /**
  * Matches the names of dated backups, the only subfolders that are ever deleted. A name has no colon, because `scp`

@@ -8,8 +8,8 @@ import type { X509Certificate } from "@peculiar/x509";
 import { Buffer } from "node:buffer";
 import { createPublicKey, generateKeyPairSync } from "node:crypto";
 import { isIP } from "node:net";
-import { errorText } from "../../contracts/core/errors.ts";
-import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
+import { certificatesIn } from "../../../lib/http/trusted_authorities.ts";
 
 /** Lifetime of the generated CA, in days. Replacing it means visiting every device. */
 const AUTHORITY_VALID_DAYS = 10_950;
