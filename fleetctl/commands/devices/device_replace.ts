@@ -39,8 +39,8 @@ Data in volumes does not move by itself. To move it: hold the new device, replac
 and 'fleetctl volume import', end the hold, and only then revoke the old device, which ends access to its data.
 
 With --keep-name, a reflashed device that has joined or waits for approval takes the old device's name instead,
-and the old key is refused permanently. If the old device has a password, run the command on the machine that
-has the control plane's folder (--dir), so that it can delete the password.
+and the old key is refused permanently, so export any data first. If the old device has a password, run the
+command on the machine that has the control plane's folder (--dir), so that it can delete the password.
 
 Without a terminal, the command needs --yes to change a label of a new device that runs deployments, or to
 lock out an old device that is online.
