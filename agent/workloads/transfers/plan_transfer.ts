@@ -13,7 +13,7 @@ import { isGoingBack, MIGRATION_WAIT_MS, namedVolumesOf } from "../plan/deployme
 import { writesOnlyOwnVolumes } from "../plan/plan_reruns.ts";
 import type { Restarted } from "../plan/plan_restart.ts";
 import { hasEnded, hasSucceeded, isAwaitedJob, type SlotPlan } from "../plan/plan_slots.ts";
-import { dependenciesOf } from "../plan/start_order.ts";
+import { awaitedBy, dependenciesOf, presentIn } from "../plan/start_order.ts";
 
 /** Why the device does not make a transfer. Nothing has changed. The message completes "Cannot …: ". */
 export class TransferRefusal extends FleetError {
@@ -64,7 +64,8 @@ export function planExport({ declared, deployment, only }: ExportRequest, state:
   const present = settledContainers(record, state);
   requireNoJob(present, () => false);
   requireProven(record, state);
-  const stopped = present.filter(({ container, slot }) => !hasEnded(container, slot.wanted));
+  const stopped = present.filter(({ container, slot }) => !hasEnded(container, slot.wanted))
+    .map((one) => runsWithoutDependency(one, present, record) ? { ...one, waits: false } : one);
   return { volumes, record, stopped, removed: [], jobs: [] };
 }
 
@@ -153,6 +154,15 @@ function requireNoJob(present: readonly Present[], mayInterrupt: (job: Present) 
   if (job !== undefined) {
     throw new TransferRefusal("Busy", `the job ${job.name} is running; try again when it has ended`);
   }
+}
+
+/**
+ * Whether a container runs although one of its dependencies is no longer met, for example because a job has failed since.
+ * The upkeep would never start such a container again, so the export must.
+ */
+function runsWithoutDependency(one: Present, present: readonly Present[], { current }: DeploymentRecord): boolean {
+  if (current === undefined || one.container.phase !== "running") return false;
+  return awaitedBy(one.slot.wanted, current, presentIn(present.map(({ slot }) => slot))).length > 0;
 }
 
 /** A stop would hide the crashes for which the agent still watches a new workload. */

@@ -169,6 +169,13 @@ test("an export copies while the containers stand, sends while they run, and is 
   assertEquals(world.engine.transfers.hasLeftovers, false);
 });
 
+test("an export starts an application again although a job that it awaits has failed", async (device, world) => {
+  world.engine.exit(idOf(world, "migrate"), 3);
+  assertEquals(await device.run(EXPORT), undefined);
+  await device.isBack();
+  assertEquals(startsOf(world), ["start web-1.db", "start web-1.api"]);
+});
+
 test("a dry run stops nothing, and an export names only volumes of the workload", async (device, world) => {
   assertEquals(await device.run(EXPORT, true), undefined);
   assertEquals(await device.run(device.importRequest(), true), undefined);
