@@ -87,7 +87,8 @@ export function planSwap(deployment: string, volumes: readonly string[], state: 
   requireNoJob(present, isHopeless);
   const jobs = jobsToRerun(record, record.current, volumes, state.records);
   // A container that has failed for good starts again too, because the new data may be its cure.
-  const stopped = present.filter(({ container, name }) => jobs.includes(name) || !hasSucceeded(container));
+  const isDone = ({ container, slot }: Present) => hasEnded(container, slot.wanted) && hasSucceeded(container);
+  const stopped = present.filter((one) => jobs.includes(one.name) || !isDone(one));
   const removed = stopped.filter(({ name, slot }) => jobs.includes(name) || hasCheckoutOf(slot.wanted, volumes));
   return { volumes, record, stopped, removed, jobs };
 }

@@ -223,6 +223,12 @@ test("a failed stop copies and swaps nothing, and everything starts again", asyn
   assertEquals(world.engine.calls.filter((call) => call.endsWith(" volumes")), []);
 });
 
+test("an import stops a server that has exited with 0, because Podman would restart it", async (device, world) => {
+  device.onLink = () => world.engine.exit(idOf(world, "db"), 0);
+  assertEquals(await device.run(device.importRequest()), undefined);
+  assert(world.changes().includes("stop web-1.db"));
+});
+
 test("a transfer that does not fit is refused before any stop", async (device, world) => {
   world.engine.free = 60 * 2 ** 20;
   for (const request of [EXPORT, device.importRequest()]) {
