@@ -165,6 +165,11 @@ export class SlotAttempts {
     }
   }
 
+  /** Forgets the tries and failures of a deployment's containers. */
+  forget(deploymentId: string): void {
+    for (const key of this.#slots.keys()) if (key.startsWith(slotKey(deploymentId, ""))) this.#slots.delete(key);
+  }
+
   /**
    * Clears retry delays when a fix could have arrived.
    *
@@ -173,9 +178,9 @@ export class SlotAttempts {
    * @param hasNewLogin Whether there is a new registry login. If so, failed pulls can be retried at once
    */
   renew({ hasNewLogin, renewed }: { hasNewLogin: boolean; renewed: readonly string[] }): void {
-    for (const [key, attempts] of this.#slots) {
-      if (renewed.some((deploymentId) => key.startsWith(slotKey(deploymentId, "")))) this.#slots.delete(key);
-      else if (hasNewLogin && attempts.failure?.reason === "ImageUnavailable") {
+    for (const deploymentId of renewed) this.forget(deploymentId);
+    for (const attempts of this.#slots.values()) {
+      if (hasNewLogin && attempts.failure?.reason === "ImageUnavailable") {
         attempts.tries = attempts.notBeforeMs = 0;
       }
     }

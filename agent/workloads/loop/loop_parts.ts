@@ -142,7 +142,7 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
 
   const { serverNowMs = () => clock.nowMs() } = options;
   const transferParts = { announceStop, changes, lookAgainIn, restarts, serverNowMs, survey, wake };
-  const transfers = new RequestedTransfers({ ...options, ...transferParts });
+  const transfers = new RequestedTransfers({ ...options, ...transferParts, upkeepAttempts });
 
   return { ...options, lookAgainIn, save, ...observing, ...fetching, ...acting, ...remedies, comebacks, transfers };
 }

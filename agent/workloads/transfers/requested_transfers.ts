@@ -12,8 +12,10 @@ import { withProgress } from "../../podman/with_progress.ts";
 import { type ApplyOptions, CONTAINER_LOOK_MS } from "../act/apply_steps.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import type { AnnounceStop } from "../act/planned_stops.ts";
+import type { SlotAttempts } from "../act/slot_attempts.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
+import { effectsOf, type PlannedStop } from "../plan/planned_stop.ts";
 import type { DeploymentView } from "../report/deployment_view.ts";
 import { LoopTurns } from "./loop_turns.ts";
 import { type DeviceState, TransferRefusal } from "./plan_transfer.ts";
@@ -35,6 +37,7 @@ interface RequestedTransfersOptions extends Omit<TransferParts, "turns" | "watch
   readonly announceStop: AnnounceStop;
   readonly changes: Pick<DeploymentChanges, "records" | "trials">;
   readonly restarts: Pick<RestartCounts, "noteExcusedExit" | "recentOf">;
+  readonly upkeepAttempts: Pick<SlotAttempts, "forget">;
   readonly log: Logger;
   /** How long a deployment must stay ready on swapped data. */
   readonly provenMs: number;
@@ -122,12 +125,19 @@ export class RequestedTransfers {
     options: ApplyOptions,
     viewOf: (deploymentId: string) => Pick<DeploymentView, "error" | "phase">,
   ): Promise<boolean> {
-    const { announceStop, clock, onProgress } = this.#options;
+    const { clock, onProgress } = this.#options;
     for (const [id, start] of this.#starts) if (!plan.trials.has(id)) this.#judge(id, start, viewOf(id));
     if (!this.#turns.isAnyWaiting) return false;
+    const announceStop: AnnounceStop = (stop) => this.#announceStop(stop);
     const pass = { state: this.#stateOf(plan), options: { ...options, announceStop } };
     await withProgress(clock, onProgress, () => this.#turns.runNext(pass));
     return true;
+  }
+
+  /** The upkeep starts most containers after a transfer. It would wait longer each time, as for one that keeps breaking. */
+  #announceStop(stop: PlannedStop): Promise<boolean> {
+    this.#options.upkeepAttempts.forget(effectsOf(stop).deploymentId);
+    return this.#options.announceStop(stop);
   }
 
   #judge(deploymentId: string, start: WatchedStart, view: Pick<DeploymentView, "error" | "phase">): void {

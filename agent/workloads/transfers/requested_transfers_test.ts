@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertMatch, assertNotEquals } from "@std/assert";
+import { assert, assertEquals, assertLess, assertMatch, assertNotEquals } from "@std/assert";
 import { gzipSync } from "node:zlib";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { defined } from "../../../contracts/core/defined.ts";
@@ -318,6 +318,16 @@ test("a running job refuses both transfers, until it has hung for an hour", asyn
   assertEquals(await importing, "it is still starting after 60 minutes");
   device.jobExit = 0;
   assertEquals([await device.undo(), device.files("rows")], [undefined, { row: "current" }]);
+});
+
+test("transfers in quick succession do not delay the next start", async (device, world) => {
+  for (let round = 0; round < 6; round++) {
+    const startMs = world.clock.monotonicMs();
+    assertEquals(await device.run(EXPORT), undefined);
+    await device.isBack();
+    assertEquals(await device.run(device.importRequest()), undefined);
+    assertLess(world.clock.monotonicMs() - startMs, 30_000);
+  }
 });
 
 test("an import cures a crashing application, whose earlier crashes do not fail it", async (device, world) => {
