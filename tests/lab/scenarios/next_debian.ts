@@ -1,6 +1,6 @@
 /**
- * Follows `docs/guides/settings.md` with a device that was shipped with 0.2.0. Once the device is shipped, the scenario
- * changes it only through the fleet, and uses its shell only to check the results.
+ * Follows the guides to settings and to Debian 13 with a device that was shipped with 0.2.0. Once the device is
+ * shipped, the scenario changes it only through the fleet, and uses its shell only to check the results.
  *
  * @module
  */
@@ -21,7 +21,8 @@ import { StackClient } from "../real_stack/stack_client.ts";
 import { writeDebianMirror } from "../release_upgrade.ts";
 import { assertEnd, type Scenario } from "../scenario.ts";
 
-const GUIDE = "docs/guides/settings.md";
+const SETTINGS_GUIDE = "docs/guides/settings.md";
+const DEBIAN_13_GUIDE = "docs/guides/debian-13.md";
 const TASK_TIMEOUT_MS = 20 * 60_000;
 const SHUTDOWN_MAX_S = 30;
 
@@ -64,10 +65,10 @@ async function finishTask(device: Device, fleetctl: Fleetctl, name: string): Pro
   assertEquals(phase, "Complete", lastError);
 }
 
-/** Runs the commands of a section of the guide, and returns what `fleetctl` has printed. */
-async function follow(device: Device, packages: PackageLab, heading: string): Promise<string> {
+/** Runs the commands of a section of a guide, and returns what `fleetctl` has printed. */
+async function follow(device: Device, packages: PackageLab, guide: string, heading: string): Promise<string> {
   let printed = "";
-  for (const line of commandsUnder(heading, GUIDE).split("\n")) {
+  for (const line of commandsUnder(heading, guide).split("\n")) {
     if (!line.startsWith("fleetctl ")) {
       await packages.type(line);
       continue;
@@ -124,9 +125,9 @@ async function changeSettings(lab: LabFleet, packages: PackageLab): Promise<void
   const { fleetctl } = packages;
   await assertRejects(() => fleetctl("exec", DEVICE_ID, `${STACK_NAME}/db`, "--", "true"), Error, "--allow-exec");
   assertEquals(await device.sh("cat /proc/sys/net/ipv4/ip_unprivileged_port_start"), "1024");
-  await follow(device, packages, "Describe the settings");
+  await follow(device, packages, SETTINGS_GUIDE, "Describe the settings");
   await packages.type("sed -i '/^# --[^,]*$/s/^# //' settings/grants");
-  await follow(device, packages, "Publish the settings");
+  await follow(device, packages, SETTINGS_GUIDE, "Publish the settings");
   await device.sh("test -f /etc/systemd/journald.conf.d/50-fleet-settings.conf; command -v lsusb");
   await device.sh("systemctl is-active fleet-allow-devices; grep bookworm /etc/apt/sources.list");
   assertMatch(await fleetctl("logs", DEVICE_ID, "--host", "system-upgrade"), /write \S+support\.json/);
@@ -139,11 +140,12 @@ async function moveToDebian13({ device }: LabFleet, packages: PackageLab): Promi
   const { fleetctl } = packages;
   await fleetctl("label", "device", DEVICE_ID, "site=harbour");
   assertEquals(await fleetctl("get", "devices", "--package", "podman<5", "-o", "name"), `device/${DEVICE_ID}\n`);
-  await follow(device, packages, "Move from Debian 12 to 13");
+  await follow(device, packages, DEBIAN_13_GUIDE, "Move one site");
   assertMatch(await device.sh("podman --version"), /^podman version 5\./);
   await device.sh("command -v pasta; command -v nft; test ! -e /usr/sbin/sendmail");
   await assertProbes(device, fleetctl, /^13\./);
-  assertEquals((await follow(device, packages, "A move is half done")).match(/SourcesSkipped|kept|INSTALLED/), null);
+  const checked = await follow(device, packages, DEBIAN_13_GUIDE, "Check the move");
+  assertEquals(checked.match(/SourcesSkipped|kept|INSTALLED/), null);
 }
 
 export const NEXT_DEBIAN: Scenario = {
