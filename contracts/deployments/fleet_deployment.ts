@@ -544,7 +544,7 @@ export type DeploymentStatus = {
     /** When the container last started, by the device's clock. Absent unless it is running. */
     readonly startedAt?: string;
   }[];
-  /** The local edits that releases have displaced from the deployment's checkouts, newest first. */
+  /** The local edits that changes have displaced from the deployment's checkouts, newest first. */
   readonly savedEdits?: {
     /** The volume with the `checkout`. */
     readonly volume: string;
@@ -554,7 +554,7 @@ export type DeploymentStatus = {
     readonly copy: string;
     /** The volume that holds the copy. Set only if no container of the deployment has the checkout any more. */
     readonly copyVolume?: string;
-    /** When the release displaced the edit, by the device's clock. */
+    /** When the change displaced the edit, by the device's clock. */
     readonly savedAt: string;
   }[];
   /** How many older saved edits `savedEdits` has no room for. */
