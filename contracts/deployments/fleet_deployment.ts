@@ -560,9 +560,9 @@ export type DeploymentStatus = {
   /** How many older saved edits `savedEdits` has no room for. */
   readonly moreSavedEdits?: number;
   /**
-   * When a container last exited while its server was being replaced or started, or started again after such an exit,
-   * by the device's clock. That is no failure, but each new value starts the device's soak over. Absent from older
-   * agents.
+   * When a container last exited while a dependency was being replaced or started, or started again after such an
+   * exit, by the device's clock. That is no failure, but each new value starts the device's soak over. Absent from
+   * older agents.
    */
   readonly excusedExitAt?: string;
   /**
