@@ -140,12 +140,12 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       command: "schedule run-now",
       label: "Run now",
       verb: "Run",
-      effect: "One extra run upgrades or reboots these devices.",
+      effect: "One extra task upgrades or reboots these devices.",
     },
     {
       command: "schedule suspend",
       label: "Suspend",
-      effect: "Every tick is skipped until you resume it. An active run continues.",
+      effect: "Every tick is skipped until you resume it. An active task continues.",
       noDryRun: true,
       applies: ({ spec }) => !spec.suspend,
     },
@@ -156,7 +156,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       noDryRun: true,
       applies: (schedule) => schedule.spec.suspend === true || activeStop(schedule) !== undefined,
     },
-    deleteAction("TaskSchedule", "It starts no more runs."),
+    deleteAction("TaskSchedule", "It starts no more tasks."),
   ],
   Device: [
     {
@@ -169,7 +169,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
     {
       command: "label device",
       label: "Label",
-      effect: "Labels decide which releases, deployments and runs target it. Labels that you leave out stay.",
+      effect: "Labels decide which releases, deployments and tasks target it. Labels that you leave out stay.",
       options: ["--overwrite"],
       fields: [{
         name: "operand",
@@ -258,7 +258,7 @@ export const RESTART: Action = {
 
 export const START_RUN: Action = {
   command: "task run",
-  label: "Start a run",
+  label: "Start a task",
   effect: "It upgrades all packages on these devices, canaries first, and may reboot them. You cannot undo it.",
   fields: [
     { name: "operand", label: "Name", required: true },

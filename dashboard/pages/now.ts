@@ -102,7 +102,7 @@ async function renderUnderWay(visit: Visit, { at, underWay }: FindingsReport): P
       READING,
     ];
   }
-  if (underWay.length === 0) return remark("No release, run or deployment is under way.");
+  if (underWay.length === 0) return remark("No release, task or deployment is under way.");
   const nowMs = Date.parse(at);
   const { moving = [], still = [] } = Object.groupBy(underWay, (one) => isMoving(one, nowMs) ? "moving" : "still");
   const [lines, curves] = [still.slice(0, SHOWN_MAX.lines), moving.slice(0, SHOWN_MAX.curves)];
@@ -188,7 +188,7 @@ function sitesPanel({ sites }: FindingsReport): MarkupContent {
 function nextPanel({ nowMs }: Visit, { upcoming }: FindingsReport): MarkupContent {
   const items = upcoming.slice(0, SHOWN_MAX.upcoming).map(({ at, event, subject }) => {
     const { name, path } = parseSubject(subject);
-    const what = { tick: "starts a run", deadline: "deadline", window: "window opens" }[event];
+    const what = { tick: "starts a task", deadline: "deadline", window: "window opens" }[event];
     return h`<li>${link(path, name)} ${time(at, nowMs)}<small>${what} in ${age(Date.parse(at) - nowMs)}</small></li>`;
   });
   return panel(
@@ -199,7 +199,7 @@ function nextPanel({ nowMs }: Visit, { upcoming }: FindingsReport): MarkupConten
 }
 
 function endedPanel({ nowMs }: Visit, ended: readonly TaskHistoryRecord[] | undefined): MarkupContent {
-  if (!ended?.length) return panel("Ended runs", ended ? remark("None in the past year.") : READING);
+  if (!ended?.length) return panel("Ended tasks", ended ? remark("None in the past year.") : READING);
   const items = ended.slice(0, SHOWN_MAX.runs).map((run) => {
     const [style, sign] = runMark(run);
     const outcome = run.phase === "Complete"
@@ -211,5 +211,5 @@ function endedPanel({ nowMs }: Visit, ended: readonly TaskHistoryRecord[] | unde
     return h`<li>${link(endedRunPath(run), run.name)} ${time(run.completedAt, nowMs)}
       <small><b class="${style}" aria-hidden="true">${sign}</b> ${outcome}${leftOut}</small></li>`;
   });
-  return panel("Ended runs", h`<ul class="rows">${items}</ul>`, link("/runs", "All runs of the past year"));
+  return panel("Ended tasks", h`<ul class="rows">${items}</ul>`, link("/runs", "All tasks of the past year"));
 }

@@ -72,7 +72,7 @@ export async function runsPage(visit: Visit): Promise<Page> {
       formatNumber(failures(ended).length)
     } failed.`;
   const body = [
-    heading("Runs", lead, controls(visit, [START_RUN])),
+    heading("Tasks", lead, controls(visit, [START_RUN])),
     active.length > 0 && panel("Under way", await resourceTable(visit, "TaskRun", active)),
     year.length > 0 &&
     panel(
@@ -83,13 +83,13 @@ export async function runsPage(visit: Visit): Promise<Page> {
     ended.length > 0 &&
     panel("By month", table("Months", MONTH_COLUMNS, [...Map.groupBy(ended, monthOf)], ([month]) => monthPath(month))),
     panel(
-      "Ended runs",
+      "Ended tasks",
       month && h`<p>Only ${month}. ${link("/runs#ended-runs", "Show all")}</p>`,
-      history ? table("Ended runs", runColumns(nowMs), rows, endedRunPath) ?? remark("None.") : READING,
+      history ? table("Ended tasks", runColumns(nowMs), rows, endedRunPath) ?? remark("None.") : READING,
       pager,
     ),
   ];
-  return { title: "Runs", body };
+  return { title: "Tasks", body };
 }
 
 function nextRunText(schedule: TaskSchedule | undefined, nowMs: number): string {
@@ -130,8 +130,8 @@ function yearRow({ live, nowMs }: Visit, name: string | undefined, runs: readonl
 
 const MONTH_COLUMNS: readonly Column<[month: string, runs: Run[]]>[] = [
   { title: "MONTH", cell: ([month]) => monthText(month) },
-  numberColumn("RUNS", ([, runs]) => runs.length),
-  numberColumn("FAILED RUNS", ([, runs]) => failures(runs).length, "bad"),
+  numberColumn("TASKS", ([, runs]) => runs.length),
+  numberColumn("FAILED TASKS", ([, runs]) => failures(runs).length, "bad"),
   numberColumn("UPGRADES", ([, runs]) => upgrades(runs).reduce((sum, { succeeded }) => sum + succeeded, 0)),
   numberColumn("FAILED UPGRADES", ([, runs]) => upgrades(runs).reduce((sum, { failed }) => sum + failed, 0), "bad"),
 ];

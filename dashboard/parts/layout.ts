@@ -17,7 +17,7 @@ export interface Page {
   readonly isStatic?: true;
 }
 
-const TABS = [["/", "Now"], ["/releases", "Releases"], ["/deployments", "Deployments"], ["/runs", "Runs"], [
+const TABS = [["/", "Now"], ["/releases", "Releases"], ["/deployments", "Deployments"], ["/runs", "Tasks"], [
   "/devices",
   "Devices",
 ]] as const;

@@ -116,7 +116,7 @@ export function parseSubject(subject: string) {
   const [word = "", name = ""] = subject.split("/");
   const kind = RESOURCE_KINDS.find((known) => KINDS[known].singular === word);
   return {
-    word: kind === "TaskRun" ? "run" : word,
+    word: kind === "TaskRun" ? "task" : word,
     name,
     kind,
     path: kind ? resourcePath(kind, name) : word === "site" ? sitePath(name) : undefined,

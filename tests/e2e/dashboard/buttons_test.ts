@@ -238,7 +238,7 @@ browserTest("one's own dashboard", async (page, t) => {
     assertEquals(await device("spare"), { groups: ["edge"] });
   });
 
-  await t.step("applies a manifest, drives a schedule and starts a run", async () => {
+  await t.step("applies a manifest, drives a schedule and starts a task", async () => {
     const spec = JSON.stringify({ schedule: { yearly: { month: 1, day: 1, at: "02:00" } }, template: runSpec() });
     const Manifest =
       `# ${MARKUP}\napiVersion: ${API_VERSION}\nkind: TaskSchedule\nmetadata:\n  name: os\nspec: ${spec}\n`;
@@ -250,7 +250,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await press("Run now", "(dry run)");
     await sees(page, "#history", "run-now");
     await open("/runs");
-    await press("Start a run", "--group=edge --group=lab", { Name: "once", Groups: "edge, lab" });
+    await press("Start a task", "--group=edge --group=lab", { Name: "once", Groups: "edge, lab" });
     await sees(page, "#ended-runs", "once");
   });
 
