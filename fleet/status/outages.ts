@@ -153,12 +153,13 @@ function newSiteState(
   // A device that was back before the site went dark says nothing about the site's hours.
   const backWithin = (spanMs: number) => {
     const fromMs = Math.max(silent.lastMs, nowMs - spanMs + 1);
-    return countOthers(({ reopenings }) => reopenings.countFrom(fromMs));
+    return countOthers(({ lastClosures }) => lastClosures.countEndedFrom(fromMs));
   };
   if (areMostOffOr(backWithin(NEW_SITE_OPENS_WITHIN_MS))) return "closed";
   // Only a closing that has prevented or cut short a page leads to one. Otherwise a site that stays dark would page
   // every morning.
-  const closedSoonAfter = countOthers(({ closings }) => closings.countUntil(silent.lastMs + SILENCE_URGENT_FOR_MS));
+  const pageEndsMs = silent.lastMs + SILENCE_URGENT_FOR_MS;
+  const closedSoonAfter = countOthers(({ lastClosures }) => lastClosures.countBegunUntil(pageEndsMs));
   if (!areMostOffOr(closedSoonAfter)) return undefined;
   return areMostOffOr(backWithin(NEW_SITE_OPENS_WITHIN_MS + SILENCE_URGENT_FOR_MS)) ? "overdue" : undefined;
 }

@@ -4,15 +4,16 @@
  *
  * @module
  */
-import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import { downtimeOf } from "../devices/applications.ts";
 import { type DeviceState, timedState } from "../devices/health/device_state.ts";
 import { isSilent } from "../devices/health/health.ts";
-import { USUAL_HOURS_SLACK_MS, usuallyBackByMs } from "../liveness/absences.ts";
+import { USUAL_HOURS_SLACK_MS } from "../liveness/absences.ts";
 import { outageTimes } from "../liveness/downtime.ts";
 import { isIntermittent } from "../liveness/intermittent.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
 import { Timeline } from "../rollout/timeline.ts";
+import { LastClosures } from "./last_closures.ts";
 
 /** A device that goes offline within this many ms of its enrollment has probably been packed for shipping. */
 const PACKED_WITHIN_MS = 86_400_000;
@@ -45,10 +46,8 @@ export class StateCounts {
    * When each device that is routinely switched off, such as overnight, is due back. `silences` has these devices too.
    */
   readonly usualReturns = new Timeline();
-  /** For each online device whose last long absence began at its usual hour, when that absence began. */
-  readonly closings = new Timeline();
-  /** When each device in `closings` came back. */
-  readonly reopenings = new Timeline();
+  /** When the online devices were last off at their usual hours. Leaves out devices that are marked as intermittent. */
+  readonly lastClosures = new LastClosures();
   /** When each offline device that is marked as intermittent (only sometimes connected) becomes overdue. */
   readonly intermittentReturns = new Timeline();
   /**
@@ -86,21 +85,12 @@ export class StateCounts {
   #addOnline({ metadata, status }: Device, by: 1 | -1): void {
     this.online += by;
     if (isIntermittent(metadata)) this.intermittentOnline += by;
-    else if (status !== undefined) this.#addReopening(status, by);
+    else if (status?.absences !== undefined) this.lastClosures.add(metadata.name, status, by);
     const outage = outageTimes(downtimeOf(status));
     if (outage === undefined) return;
     this.#urgentFrom.add(outage.urgentFromMs, by);
     if (outage.urgentUntilMs === Infinity) this.down.add(Date.parse(outage.since), by);
     else this.#urgentUntil.add(outage.urgentUntilMs, by);
-  }
-
-  #addReopening(status: DeviceStatus, by: 1 | -1): void {
-    const absence = status.absences?.at(-1);
-    if (absence === undefined) return;
-    const whileOff: DeviceStatus = { ...status, liveness: "Stale", livenessSince: absence.from };
-    if (usuallyBackByMs(whileOff) === undefined) return;
-    this.closings.add(Date.parse(absence.from), by);
-    this.reopenings.add(Date.parse(absence.until), by);
   }
 
   /** The latest time at which a device's outage became urgent, or 0. */
