@@ -100,13 +100,18 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
   const [fromMs, toMs] = [nowMs - SILENCE_URGENT_FOR_MS, nowMs - SILENCE_URGENT_AFTER_MS];
   const silentSites: SilentSite[] = [];
   const downSites: DownSite[] = [];
+  const closedSites: StateCounts[] = [];
   for (const [site, counts] of sites) {
     const affected = counts.silences.size - counts.offAsUsual(nowMs) + counts.down.size + counts.recovering(nowMs);
     if (!isMostOf(counts, affected)) continue;
     const windowMs = SITE_SILENT_WINDOW_MS + (counts.silenceLags.lastMs ?? 0);
     const silence = siteSilence(counts, windowMs, nowMs);
+    // A new site that switches its devices off one by one may have no `silence` yet. Its devices would then look like
+    // an outage of the fleet, so the site is judged here too.
+    const darkFromMs = silence?.silent.lastMs ?? counts.silences.lastMs ?? nowMs;
+    const newSite = silence?.pattern === "packed" ? undefined : newSiteState(counts, darkFromMs, fleet, nowMs);
+    if (newSite === "closed") closedSites.push(counts);
     if (silence !== undefined) {
-      const newSite = newSiteState(counts, silence, fleet, nowMs);
       silentSites.push({ site, counts, ...silence, newSite, isUrgent: isSiteUrgent(silence, newSite) });
       continue;
     }
@@ -115,7 +120,7 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
     if (down > 0 && isMostOf(counts, down + newlySilent)) downSites.push({ site, counts });
   }
   const burst = fleet.silences.largestBurst(FLEET_SILENT_WINDOW_MS, fromMs, toMs);
-  const scattered = burst === undefined ? 0 : countScattered(burst, silentSites);
+  const scattered = burst === undefined ? 0 : countScattered(burst, silentSites, closedSites);
   return {
     silentSites,
     downSites,
@@ -140,25 +145,25 @@ function isSiteUrgent({ isRecent, pattern }: SiteSilence, newSite: SilentSite["n
  */
 function newSiteState(
   site: StateCounts,
-  { pattern, silent }: SiteSilence,
+  darkFromMs: number,
   fleet: StateCounts,
   nowMs: number,
 ): SilentSite["newSite"] {
   const isNew = 2 * site.newcomers > site.silences.size;
-  if (!isNew || pattern === "packed") return undefined;
+  if (!isNew) return undefined;
   const countOthers = (count: (counts: StateCounts) => number) => count(fleet) - count(site);
   // Shops open one after another, so the devices that are still off count together with those that are back.
   const stillOff = countOthers((counts) => counts.offAsUsual(nowMs));
   const areMostOffOr = (back: number) => 2 * (stillOff + back) > fleet.devices - site.devices;
   // A device that was back before the site went dark says nothing about the site's hours.
   const backWithin = (spanMs: number) => {
-    const fromMs = Math.max(silent.lastMs, nowMs - spanMs + 1);
+    const fromMs = Math.max(darkFromMs, nowMs - spanMs + 1);
     return countOthers(({ lastClosures }) => lastClosures.countEndedFrom(fromMs));
   };
   if (areMostOffOr(backWithin(NEW_SITE_OPENS_WITHIN_MS))) return "closed";
-  // Only a closing that has prevented or cut short a page leads to one. Otherwise a site that stays dark would page
-  // every morning.
-  const pageEndsMs = silent.lastMs + SILENCE_URGENT_FOR_MS;
+  // The site pages only after the first night of its silence, which is the night that prevented or cut short its usual
+  // page. Otherwise a site that stays dark would page every morning.
+  const pageEndsMs = darkFromMs + SILENCE_URGENT_FOR_MS;
   const closedSoonAfter = countOthers(({ lastClosures }) => lastClosures.countBegunUntil(pageEndsMs));
   if (!areMostOffOr(closedSoonAfter)) return undefined;
   return areMostOffOr(backWithin(NEW_SITE_OPENS_WITHIN_MS + SILENCE_URGENT_FOR_MS)) ? "overdue" : undefined;
@@ -205,10 +210,15 @@ function isMostOf(site: StateCounts, count: number): boolean {
   return areMany(count, site.devices, 50);
 }
 
-function countScattered({ count, firstMs, lastMs }: Burst, sites: readonly SilentSite[]): number {
-  const partOfBurst = ({ counts }: SilentSite) => counts.silences.countBetween(firstMs, lastMs);
-  const closed = sites.filter(({ newSite }) => newSite === "closed").map(partOfBurst);
-  const failed = sites.filter(({ isRecent, newSite }) => isRecent && newSite !== "closed").map(partOfBurst);
+function countScattered(
+  { count, firstMs, lastMs }: Burst,
+  silentSites: readonly SilentSite[],
+  closedSites: readonly StateCounts[],
+): number {
+  const partOfBurst = ({ silences }: StateCounts) => silences.countBetween(firstMs, lastMs);
+  const closed = closedSites.map(partOfBurst);
+  const failed = silentSites.filter(({ isRecent, newSite }) => isRecent && newSite !== "closed")
+    .map(({ counts }) => partOfBurst(counts));
   return count - closed.reduce((a, b) => a + b, 0) - failed.reduce((a, b) => Math.max(a, b), 0);
 }
 

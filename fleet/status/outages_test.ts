@@ -249,6 +249,23 @@ Deno.test("new sites that close together do not page for the fleet, and hide no 
   assertEquals(await newShopPages(20, ...closing, [3, silentFor(20)]), true);
 });
 
+Deno.test("a new site whose devices are switched off one by one does not page for the fleet", async () => {
+  const tills = [12, 18, 24].map((minutes): Devices => [1, silentFor(minutes), SHOP]);
+  const pages = async (...others: Devices[]) =>
+    (await chainFindings([...tills, ...others])).some(({ urgent }) => urgent);
+  for (const lastDevice of [{}, silentFor(5)]) {
+    assertEquals(await pages([1, lastDevice, SHOP], [12, closedFor(24)]), false);
+    assertEquals(await pages([1, lastDevice, SHOP], [12, openFor(240)]), true);
+  }
+});
+
+Deno.test("the servers of new sites page for the fleet if they go silent while their tills are off as usual", async () => {
+  const shops = ["a", "b", "c"].flatMap((
+    site,
+  ): Devices[] => [[1, silentFor(20), { site }], [3, closedFor(240), { site }]]);
+  assertEquals((await chainFindings(shops)).some(({ urgent }) => urgent), true);
+});
+
 Deno.test("the finding about a new site says why it can wait, and why it no longer can", async () => {
   const [closed] = await chainFindings([[3, silentFor(20), SHOP], [4, closedFor(20)]]);
   assertStringIncludes(closed?.why.join() ?? "", "may just be closed");
