@@ -69,3 +69,21 @@ Deno.test("a record follows a failed device that succeeds, and one that is lost"
   const counts = [...failed, ...fixed, ...lost].map(({ current, failed, lost }) => [current, failed, lost]);
   assertEquals(counts, [[0, 1, 0], [1, 0, 0], [1, 0, 1]]);
 });
+
+Deno.test("a record stays past its canaries when an added artifact starts the version's rollout again", () => {
+  const devices = [deviceWith("d0", sampleDeviceStatus({ desiredRelease: "agent", desiredReason: "Pending" }))];
+  const seenAt = (stored: RolloutHistoryRecord[], resource: AgentRelease, atCanaries?: number) => {
+    const snapshots = releaseRolloutCounts([resource], devices).map((count) => ({
+      ...count,
+      startMs: FLEET_NOW_MS,
+      atCanaries,
+    }));
+    return nextRollouts(stored, { nowMs: FLEET_NOW_MS, resource, hasTargets: true, snapshots });
+  };
+  const starting = seenAt([], FIRST, 0);
+  const soaking = seenAt(starting, FIRST, 1);
+  const opened = seenAt(soaking, FIRST);
+  const restarted = seenAt(opened, edited(2, "1.1.0"), 1);
+  const recorded = [...starting, ...soaking, ...opened, ...restarted].map(({ atCanaries }) => atCanaries);
+  assertEquals(recorded, [0, 1, undefined, undefined]);
+});

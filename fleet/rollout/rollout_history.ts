@@ -175,7 +175,10 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   for (const snapshot of snapshots) {
     const known = rolloutOf(snapshot.resource, records);
     const furthest = known === undefined || shouldReplaceCounts(snapshot, known) ? recordOf(snapshot, known) : known;
-    const { resource: { spec: { artifacts, podmanV0 } }, atCanaries, verdict } = snapshot;
+    const { resource: { spec: { artifacts, podmanV0 } }, verdict } = snapshot;
+    // Adding an artifact to a release starts its rollout again, but the devices that run the version keep running it.
+    const wasPastCanaries = known !== undefined && known.atCanaries === undefined;
+    const atCanaries = wasPastCanaries ? undefined : snapshot.atCanaries;
     const heldBy = nextHeldBy(known?.heldBy, snapshot.heldBy);
     const good = verdict === undefined ? furthest.good : verdict === "good";
     // The artifacts and the workload are always copied from the spec, so that the record has the latest URLs.
