@@ -1,6 +1,6 @@
 /**
  * Detects a device's problems, for both `fleetctl status` and `fleetctl describe device`. Their texts are in
- * `problems.ts`.
+ * `fleet/devices/advice/problems.ts`.
  *
  * The tables below map each known state to a problem or to none. Their types force whoever adds a state to classify it.
  * An unknown state, written by a newer program, counts as a problem.
