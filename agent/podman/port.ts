@@ -236,7 +236,48 @@ export interface PullOptions {
   readonly onPulled?: OnPulled;
 }
 
+/** The engine's images, and the downloads of unfinished pulls. */
+export interface ImageStore {
+  /**
+   * Resolves a reference or an ID to the image's ID. Null if the image is missing, or a power failure has damaged it.
+   */
+  imageId(image: string, signal?: AbortSignal): Promise<string | null>;
+  /** The digest of an image's manifest, by the image's ID. Null if the image is missing or has none. */
+  imageDigest(id: string, signal?: AbortSignal): Promise<string | null>;
+  /**
+   * The IDs of the images that must be removed, in this order, before a pull can repair a damaged image. Includes that
+   * image.
+   */
+  imagesSharingDamage(id: string): Promise<string[]>;
+  /**
+   * Pulls an image, writes it to the disk and returns its ID. Pulls must not overlap.
+   *
+   * An aborted or failed pull resumes at the next call, unless it threw `LostDownloadError`. Podman reuses local layers
+   * even if they are damaged, so to repair a layer, first remove every image that contains it.
+   */
+  pull(image: string, signal: AbortSignal, options?: PullOptions): Promise<string>;
+  /**
+   * Deletes the downloads, temporary images and layers left by unfinished pulls of unwanted images. Call this
+   * regularly, because Podman can keep downloading after a pull is aborted. Do not call it during a pull.
+   *
+   * Also removes any image that a power failure has left without a manifest, which takes a few seconds.
+   */
+  discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void>;
+  /** Removes the layers that a failed pull has unpacked, but keeps its downloads. Do not call this during a pull. */
+  discardLayers(image: string): Promise<void>;
+  /** The space left for images, in bytes; null if unknown. */
+  freeBytes(): Promise<number | null>;
+  /**
+   * Removes an image, but not its parent images. An image that is in use is kept, and so is an undamaged image with
+   * several names.
+   *
+   * @returns whether the image is gone
+   */
+  removeImage(id: string): Promise<boolean>;
+}
+
 export interface ContainerEngine {
+  readonly imageStore: ImageStore;
   readonly networking: Networking;
   readonly addresses: Addresses;
   readonly secretStore: SecretStore;
@@ -284,42 +325,6 @@ export interface ContainerEngine {
   isFromOtherVersion(container: EngineContainer): Promise<boolean>;
   /** Empties each log of these containers that exceeds the size limit. Cheap if no log does. */
   limitLogs(ids: readonly string[]): Promise<void>;
-  /**
-   * Resolves a reference or an ID to the image's ID. Null if the image is missing, or a power failure has damaged it.
-   */
-  imageId(image: string, signal?: AbortSignal): Promise<string | null>;
-  /** The digest of an image's manifest, by the image's ID. Null if the image is missing or has none. */
-  imageDigest(id: string, signal?: AbortSignal): Promise<string | null>;
-  /**
-   * The IDs of the images that must be removed, in this order, before a pull can repair a damaged image. Includes that
-   * image.
-   */
-  imagesSharingDamage(id: string): Promise<string[]>;
-  /**
-   * Pulls an image, writes it to the disk and returns its ID. Pulls must not overlap.
-   *
-   * An aborted or failed pull resumes at the next call, unless it threw `LostDownloadError`. Podman reuses local layers
-   * even if they are damaged, so to repair a layer, first remove every image that contains it.
-   */
-  pull(image: string, signal: AbortSignal, options?: PullOptions): Promise<string>;
-  /**
-   * Deletes the downloads, temporary images and layers left by unfinished pulls of unwanted images. Call this
-   * regularly, because Podman can keep downloading after a pull is aborted. Do not call it during a pull.
-   *
-   * Also removes any image that a power failure has left without a manifest, which takes a few seconds.
-   */
-  discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void>;
-  /** Removes the layers that a failed pull has unpacked, but keeps its downloads. Do not call this during a pull. */
-  discardLayers(image: string): Promise<void>;
-  /** The space left for images, in bytes; null if unknown. */
-  freeBytes(): Promise<number | null>;
-  /**
-   * Removes an image, but not its parent images. An image that is in use is kept, and so is an undamaged image with
-   * several names.
-   *
-   * @returns whether the image is gone
-   */
-  removeImage(id: string): Promise<boolean>;
   /**
    * Creates a container without starting it or pulling its image, and returns its ID. Except on the host network, even
    * non-root users in the container may listen on ports below 1024, unless its `sysctls` say otherwise.

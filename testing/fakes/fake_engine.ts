@@ -12,6 +12,7 @@ import type {
   ContainerEngine,
   ContainerSpec,
   EngineContainer,
+  ImageStore,
   OnPulled,
   PullOptions,
   SecretStore,
@@ -48,7 +49,9 @@ function imageIdOf(image: string): string {
 }
 
 /** A container engine in memory. */
-export class FakeEngine implements ContainerEngine {
+export class FakeEngine implements ContainerEngine, ImageStore {
+  /** The fake is its own image store, so that one subclass can change how images are pulled and how containers start. */
+  readonly imageStore: ImageStore = this;
   /** The paths that do not exist. A container that binds one can be neither created nor started. */
   readonly missingSources = new Set<string>();
   readonly images = new Set<string>();

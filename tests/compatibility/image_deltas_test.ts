@@ -45,7 +45,9 @@ async function assertDelta(
   let logged = "";
   const log = createLogger({ sink: (line) => logged += line, format: "json" });
   const engine = new agent.PodmanEngine(podman.socket, { downloads: { ...podman.downloads, log } });
-  const pull = (tag: number) => engine.pull(`${registry.host}/app:${tag}`, AbortSignal.timeout(120_000));
+  // Up to version 0.4.0, the engine itself had the methods of its image store.
+  const images = engine.imageStore ?? engine;
+  const pull = (tag: number) => images.pull(`${registry.host}/app:${tag}`, AbortSignal.timeout(120_000));
   await pull(1);
   await pull(layers.length);
   assertStringIncludes(logged, "pulled an image with deltas");

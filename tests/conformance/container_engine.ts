@@ -98,8 +98,8 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       const running = await only(world, "web.app");
       assertEquals(running.phase, "running");
       assert(running.startedAtS > 0);
-      assert(/^sha256:[0-9a-f]{64}$/.test(await engine.imageDigest(running.imageId) ?? ""));
-      assertEquals(await engine.imageDigest("0".repeat(64)), null);
+      assert(/^sha256:[0-9a-f]{64}$/.test(await engine.imageStore.imageDigest(running.imageId) ?? ""));
+      assertEquals(await engine.imageStore.imageDigest("0".repeat(64)), null);
       await assertCode(() => engine.remove(id), "E_ENGINE_REFUSED");
       await engine.stop(id);
       await engine.stop(id);
@@ -229,11 +229,11 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     name: "looks up and pulls an image",
     async run(world) {
       const { engine, image, remoteImage } = world;
-      assert(await engine.imageId(image) !== null);
-      assertEquals(await engine.imageId(remoteImage), null);
-      const id = await engine.pull(remoteImage, AbortSignal.timeout(60_000));
-      assertEquals(await engine.imageId(remoteImage), id);
-      assertEquals(await engine.pull(remoteImage, AbortSignal.timeout(60_000)), id);
+      assert(await engine.imageStore.imageId(image) !== null);
+      assertEquals(await engine.imageStore.imageId(remoteImage), null);
+      const id = await engine.imageStore.pull(remoteImage, AbortSignal.timeout(60_000));
+      assertEquals(await engine.imageStore.imageId(remoteImage), id);
+      assertEquals(await engine.imageStore.pull(remoteImage, AbortSignal.timeout(60_000)), id);
       await engine.create(spec(world, "pulled", { image: remoteImage }));
       assertEquals((await only(world, "pulled")).imageId, id);
     },
@@ -242,21 +242,21 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     name: "an unused image is removed without affecting others",
     async run(world) {
       const { engine, image, remoteImage } = world;
-      const id = await engine.pull(remoteImage, AbortSignal.timeout(60_000));
+      const id = await engine.imageStore.pull(remoteImage, AbortSignal.timeout(60_000));
       const container = await engine.create(spec(world, "user", { image: remoteImage }));
-      assertEquals(await engine.removeImage(id), false);
+      assertEquals(await engine.imageStore.removeImage(id), false);
       await engine.remove(container);
-      assertEquals(await engine.removeImage(id), true);
-      assertEquals(await engine.removeImage(id), true);
-      assertEquals(await engine.imageId(remoteImage), null);
-      assert(await engine.imageId(image) !== null);
+      assertEquals(await engine.imageStore.removeImage(id), true);
+      assertEquals(await engine.imageStore.removeImage(id), true);
+      assertEquals(await engine.imageStore.imageId(remoteImage), null);
+      assert(await engine.imageStore.imageId(image) !== null);
     },
   },
   {
     name: "a volume outlives its container, and can be removed only once no container has it",
     async run(world) {
       const { engine, remoteImage } = world;
-      await engine.pull(remoteImage, AbortSignal.timeout(60_000));
+      await engine.imageStore.pull(remoteImage, AbortSignal.timeout(60_000));
       const volumes = [{ type: "named", source: "kept", target: "/kept", readOnly: false }] as const;
       const id = await engine.create(spec(world, "user", { image: remoteImage, volumes }));
       const [{ name } = { name: "" }] = (await engine.inspect(id)).volumes;
@@ -271,7 +271,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     name: "an anonymous volume passes from one container to the next, at a free path that the image declares",
     async run(world) {
       const { engine, remoteImage: image } = world;
-      await engine.pull(image, AbortSignal.timeout(60_000));
+      await engine.imageStore.pull(image, AbortSignal.timeout(60_000));
       const named = [{ type: "named", source: "kept", target: "/kept", readOnly: false }] as const;
       const old = await engine.create(spec(world, "old", { image, volumes: named }));
       const { isDamaged, volumes: inheritedVolumes } = await engine.inspect(old);
@@ -307,22 +307,22 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
   {
     name: "a damaged image counts as missing, and only a pull after its removal repairs it",
     async run({ damageImage, engine, fragileImage }) {
-      const pull = () => engine.pull(fragileImage, AbortSignal.timeout(60_000));
+      const pull = () => engine.imageStore.pull(fragileImage, AbortSignal.timeout(60_000));
       const id = await pull();
-      assertEquals(await engine.imageId(id), id);
+      assertEquals(await engine.imageStore.imageId(id), id);
       await damageImage();
-      assertEquals([await engine.imageId(fragileImage), await engine.imageId(id)], [null, null]);
-      assertEquals([await pull(), await engine.imageId(id)], [id, null]);
-      assertEquals(await engine.imagesSharingDamage(id), [id]);
-      assertEquals(await engine.removeImage(id), true);
-      assertEquals([await pull(), await engine.imageId(fragileImage)], [id, id]);
+      assertEquals([await engine.imageStore.imageId(fragileImage), await engine.imageStore.imageId(id)], [null, null]);
+      assertEquals([await pull(), await engine.imageStore.imageId(id)], [id, null]);
+      assertEquals(await engine.imageStore.imagesSharingDamage(id), [id]);
+      assertEquals(await engine.imageStore.removeImage(id), true);
+      assertEquals([await pull(), await engine.imageStore.imageId(fragileImage)], [id, id]);
     },
   },
   {
     name: "a damaged container does not start, and still reports its volumes",
     async run(world) {
       const { damageContainer, engine, remoteImage: image } = world;
-      await engine.pull(image, AbortSignal.timeout(60_000));
+      await engine.imageStore.pull(image, AbortSignal.timeout(60_000));
       const id = await engine.create(spec(world, "damaged", { image }));
       await engine.create(spec(world, "other", { image }));
       const { volumes } = await engine.inspect(id);
@@ -409,7 +409,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       assertEquals((await only(world, "sick")).exitCode, 137);
       await engine.start(id);
       assertEquals((await only(world, "sick")).health, "starting");
-      assert((await engine.freeBytes() ?? 0) > 0);
+      assert((await engine.imageStore.freeBytes() ?? 0) > 0);
     },
   },
   {
@@ -461,8 +461,8 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     name: "a failed pull is reported, even if the response began well",
     async run({ damagedImage, engine, unknownImage }) {
       for (const image of [unknownImage, damagedImage]) {
-        await assertCode(() => engine.pull(image, AbortSignal.timeout(120_000)), "E_ENGINE_PULL");
-        assertEquals(await engine.imageId(image), null);
+        await assertCode(() => engine.imageStore.pull(image, AbortSignal.timeout(120_000)), "E_ENGINE_PULL");
+        assertEquals(await engine.imageStore.imageId(image), null);
       }
     },
   },
@@ -470,7 +470,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     name: "an aborted pull rejects with the reason",
     async run({ engine, remoteImage }) {
       const reason = new Error("drain");
-      const error = await assertRejects(() => engine.pull(remoteImage, AbortSignal.abort(reason)), Error);
+      const error = await assertRejects(() => engine.imageStore.pull(remoteImage, AbortSignal.abort(reason)), Error);
       assertEquals(error, reason);
     },
   },

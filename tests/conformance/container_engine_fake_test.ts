@@ -87,7 +87,7 @@ Deno.test("an error of the fake engine names its operation once, also at a socke
   const world = await socketWorld();
   try {
     const messageOf = (failing: Promise<unknown>) => failing.catch(({ message }: Error) => message);
-    const pulled = await messageOf(world.engine.pull(world.unknownImage, new AbortController().signal));
+    const pulled = await messageOf(world.engine.imageStore.pull(world.unknownImage, new AbortController().signal));
     assertEquals(pulled, `Cannot pull ${world.unknownImage}: manifest unknown`);
     assertEquals(String(await messageOf(world.engine.start("f".repeat(64)))).match(/Cannot/g), ["Cannot"]);
   } finally {

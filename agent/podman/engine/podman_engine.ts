@@ -3,11 +3,11 @@
  *
  * @module
  */
-import { type Decoded, integer, list, object } from "../../../contracts/core/codec.ts";
+import { type Decoded, list, object } from "../../../contracts/core/codec.ts";
 import { defined } from "../../../contracts/core/defined.ts";
-import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import { OWN_LABEL_PREFIX } from "../../../contracts/containers/podman_workload.ts";
-import { systemClock, withDeadline } from "../../../lib/deadline.ts";
+import { systemClock } from "../../../lib/deadline.ts";
 import { filesOf } from "../../../lib/packed_files.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../../config.ts";
 import { PodmanCheckoutStorage } from "../checkout/podman_checkout_storage.ts";
@@ -33,9 +33,7 @@ import {
   anyString,
   cgroupInfo,
   containerOf,
-  info,
   inspectedContainer,
-  inspectedImage,
   inspectedRuns,
   inspectedSize,
   isBefore,
@@ -55,16 +53,9 @@ import {
 } from "../api/podman_api.ts";
 import { PodmanAddresses } from "../network/podman_addresses.ts";
 import { PodmanNetworking } from "../network/podman_networking.ts";
-import { isCarrierName } from "../pull/carrier_image.ts";
-import { pullImage } from "../pull/podman_pull.ts";
 import { PodmanSecrets } from "../containers/podman_secrets.ts";
-import {
-  hasStrayDamagedLayer,
-  hasTruncatedFile,
-  imagesSharingDamage,
-  type StorageLocation,
-  syncStorage,
-} from "../disk/podman_storage.ts";
+import { StorageFolder } from "../disk/storage_folder.ts";
+import { PodmanImages } from "../images/podman_images.ts";
 import { PodmanTransfers } from "../transfer/podman_transfers.ts";
 import { LateMounts } from "../volumes/late_mounts.ts";
 import { PodmanVolumes } from "../volumes/podman_volumes.ts";
@@ -76,31 +67,13 @@ import type {
   ContainerNetwork,
   ContainerSpec,
   EngineContainer,
-  OnPulled,
-  PullOptions,
 } from "../port.ts";
-import { freeBytesAt } from "../pull/pull_space.ts";
-import { storedLogin } from "../registry/registry_login.ts";
 import type { LoanTerms, ReserveLoans } from "../disk/reserve_loans.ts";
-import { IncompleteImages } from "../pull/incomplete_images.ts";
-import { type DownloadSettings, ResumingPull } from "../pull/resuming_pull.ts";
-import { engineReference, type LogSettings, specGenerator } from "../containers/spec_generator.ts";
+import type { DownloadSettings } from "../pull/resuming_pull.ts";
+import { type LogSettings, specGenerator } from "../containers/spec_generator.ts";
 import { FullDiskStops } from "../containers/full_disk_stops.ts";
 import { deleteVolume, keepVolume } from "../volumes/volume_keepers.ts";
 
-/**
- * Timeout for unpacking an image or syncing it to disk, in ms. Both can be very slow on an SD card. Without resumable
- * downloads, it also limits Podman's whole pull.
- */
-const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
-
-/** Timeout for checking one image's files for damage, in ms. It is short because the check delays other workloads. */
-const IMAGE_CHECK_MS = 20_000;
-/**
- * Timeout for syncing a new container's files to disk, in ms. It is short enough that replacing a container, which
- * syncs twice, can finish while the agent shuts down.
- */
-const CONTAINER_SYNC_MS = 5_000;
 /**
  * How many times to try stopping a container that Podman keeps restarting. A try fails only if the container starts and
  * exits between two requests.
@@ -153,61 +126,65 @@ interface PodmanEngineOptions {
 }
 
 export class PodmanEngine implements ContainerEngine {
+  readonly imageStore: PodmanImages;
   readonly secretStore: PodmanSecrets;
   readonly networking: PodmanNetworking;
   readonly addresses: PodmanAddresses;
   readonly checkouts: VolumeCheckouts;
   readonly transfers: PodmanTransfers;
   readonly #api: PodmanApi;
+  readonly #storage: StorageFolder;
   readonly #volumes: PodmanVolumes;
   readonly #lateMounts: LateMounts;
   readonly #logLimit: LogLimit;
   readonly #files: ContainerFiles;
   readonly #health: HealthChecks;
   readonly #pastRuns: PastRuns;
-  readonly #pullTimeoutMs: number;
-  readonly #resuming: ResumingPull | undefined;
-  readonly #incomplete: IncompleteImages | undefined;
   readonly #loans: ReserveLoans | undefined;
   readonly #dead: DeadContainers;
   readonly #fullDiskStops: FullDiskStops;
   readonly #logSettings: LogSettings;
-  readonly #registryAuthFile: string | undefined;
   readonly #hostsFolder: string | undefined;
-  readonly #machineRoot: string;
   readonly #commands: PodmanEngineOptions["commands"];
   readonly #lastWords: PodmanEngineOptions["lastWords"];
   /** The IDs of the containers that this engine has created and not yet started. */
   readonly #unstarted = new Set<string>();
-  #storage: StorageLocation | undefined;
   /** Whether Podman has answered the last request for its version or its containers. */
   #isAnswering = false;
 
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
+    const machineRoot = options.machineRoot ?? "";
     this.#api = new PodmanApi(socketPath, options.requestTimeoutMs);
-    this.secretStore = new PodmanSecrets(this.#api, () => this.#trySync(), (step) => this.withRoom(step));
+    this.#storage = new StorageFolder(this.#api, machineRoot);
+    this.imageStore = new PodmanImages({
+      api: this.#api,
+      storage: this.#storage,
+      loans: options.loans,
+      downloads: options.downloads,
+      registryAuthFile: options.registryAuthFile,
+      pullTimeoutMs: options.pullTimeoutMs,
+      machineRoot,
+    });
+    this.secretStore = new PodmanSecrets(this.#api, () => this.#storage.trySync(), (step) => this.withRoom(step));
     this.#dead = new DeadContainers(this.#api, (step) => this.withRoom(step));
     this.#fullDiskStops = new FullDiskStops(this.#api, systemClock, (step) => this.withRoom(step));
     this.#health = new HealthChecks(this.#api, systemClock);
     this.#lateMounts = new LateMounts(this.#api);
     this.#pastRuns = new PastRuns(this.#api);
-    this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
     this.#commands = options.commands;
     this.#lastWords = options.lastWords;
     const size = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
     this.#logSettings = { size, ...options.lastWords && { driver: "k8s-file" } };
     this.#loans = options.loans;
-    this.#registryAuthFile = options.registryAuthFile;
     this.#hostsFolder = options.hostsFolder;
-    this.#machineRoot = options.machineRoot ?? "";
-    const editor = new FileEditor(this.#api, this.#machineRoot);
-    this.networking = new PodmanNetworking(this.#api, this.#machineRoot, editor);
+    const editor = new FileEditor(this.#api, machineRoot);
+    this.networking = new PodmanNetworking(this.#api, machineRoot, editor);
     this.addresses = new PodmanAddresses(this.#api, (one) => this.#ensureNetwork(one), (step) => this.withRoom(step));
     this.#logLimit = new LogLimit({
       api: this.#api,
       editor,
       clock: systemClock,
-      machineRoot: this.#machineRoot,
+      machineRoot,
       maxBytes: size,
     });
     // The temporary secrets that carry a container's files need no sync to disk of their own. Podman's storage is
@@ -218,7 +195,7 @@ export class PodmanEngine implements ContainerEngine {
       editor,
       files: this.#files,
       withRoom: (step, terms) => this.withRoom(step, terms),
-      machineRoot: this.#machineRoot,
+      machineRoot,
     });
     this.checkouts = new VolumeCheckouts(storage, systemClock);
     this.transfers = new PodmanTransfers({
@@ -226,25 +203,9 @@ export class PodmanEngine implements ContainerEngine {
       checkouts: this.checkouts,
       withRoom: (step) => this.withRoom(step),
       folder: options.transferFolder,
-      machineRoot: this.#machineRoot,
+      machineRoot,
     });
-    this.#volumes = new PodmanVolumes(this.#api, editor, this.checkouts, this.#machineRoot);
-    this.#resuming = options.downloads && new ResumingPull(options.downloads, {
-      api: this.#api,
-      unpackTimeoutMs: this.#pullTimeoutMs,
-      machineRoot: this.#machineRoot,
-      isIntact: async (id, signal) => await this.imageId(id, signal) !== null,
-      sync: (image, signal) => this.#syncImage(image, signal),
-      locate: () => this.#locateStorage(),
-      lookUp: (image) => this.#lookUp(image),
-      removeImage: (id) => this.#removeImage(id),
-    });
-    this.#incomplete = options.downloads && new IncompleteImages({
-      locate: (signal) => this.#locateStorage(signal),
-      removeImage: (id) => this.#removeWithRoom(id, async () => await this.#requestRemoval(id) <= 1),
-      clock: options.downloads.clock,
-      log: options.downloads.log,
-    });
+    this.#volumes = new PodmanVolumes(this.#api, editor, this.checkouts, machineRoot);
   }
 
   async version(signal?: AbortSignal): Promise<string> {
@@ -385,193 +346,13 @@ export class PodmanEngine implements ContainerEngine {
     return found;
   }
 
-  async imageId(image: string, signal?: AbortSignal): Promise<string | null> {
-    try {
-      const found = await this.#inspectImage(image, signal);
-      return found === null || await this.#isTruncated(found.Id, signal) ? null : found.Id;
-    } catch (error) {
-      if (!isOtherRefusal(error)) throw error;
-      // This error might mean that the image is damaged: Podman's errors for that vary, and even include panics. If
-      // `image` is a name, report it as missing, which at worst causes another pull. If it is an ID, confirm the damage
-      // first, because reporting an ID as missing can get containers removed.
-      if (image.includes("/") || await this.#isTruncated(image, signal)) return null;
-      throw error;
-    }
-  }
-
-  async imageDigest(id: string, signal?: AbortSignal): Promise<string | null> {
-    const { Digest = "", NamesHistory } = await this.#inspectImage(id, signal) ?? {};
-    // An image with layers from deltas has the digest of a manifest that the agent wrote, which no registry knows.
-    if (NamesHistory?.some(isCarrierName)) return null;
-    return /^sha256:[0-9a-f]{64}$/.test(Digest) ? Digest : null;
-  }
-
-  async imagesSharingDamage(id: string): Promise<string[]> {
-    const storage = await this.#locateStorage();
-    const found = storage && await imagesSharingDamage(storage, id, AbortSignal.timeout(IMAGE_CHECK_MS));
-    return found?.length ? found : [id];
-  }
-
-  async #isTruncated(id: string, signal?: AbortSignal): Promise<boolean> {
-    const storage = await this.#locateStorage(signal);
-    const limit = AbortSignal.any([AbortSignal.timeout(IMAGE_CHECK_MS), ...signal === undefined ? [] : [signal]]);
-    return storage !== undefined && await hasTruncatedFile(storage, id, limit);
-  }
-
-  /** Inspects an image. Returns null if Podman does not have the image or cannot read it. */
-  async #inspectImage(image: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedImage> | null> {
-    try {
-      return await this.#requestInspection(image, signal);
-    } catch (error) {
-      // Podman also refuses to inspect an intact image if an image that shares its layers is incomplete.
-      const mayBeRepaired = isOtherRefusal(error) && await this.#incomplete?.remove(signal);
-      if (!mayBeRepaired) throw error;
-      return await this.#requestInspection(image, signal);
-    }
-  }
-
-  async #requestInspection(image: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedImage> | null> {
-    const what = `look for ${image}`;
-    const path = `/libpod/images/${encodeURIComponent(engineReference(image))}/json`;
-    try {
-      const inspect = () => this.#api.expect({ what, method: "GET", path }, [200, 404], signal);
-      // Even an inspection can fail on a full disk, because Podman 4 writes a temporary file for it.
-      const answer = await (this.#loans?.retryWithRoom(inspect) ?? inspect());
-      return answer.status === 404 ? null : decodeAnswer(what, inspectedImage, answer);
-    } catch (error) {
-      if (isFleetError(error, "E_ENGINE_DAMAGED")) return null;
-      throw error;
-    }
-  }
-
-  /**
-   * Finds Podman's storage folder and driver. Undefined if Podman does not say: the request also probes the host, and
-   * can fail for unrelated reasons.
-   */
-  async #locateStorage(signal?: AbortSignal): Promise<StorageLocation | undefined> {
-    if (this.#storage !== undefined) return this.#storage;
-    try {
-      const { store } = await this.#api.get({ what: "locate Podman's storage", path: "/libpod/info" }, info, signal);
-      return this.#storage = { root: this.#machineRoot + store.graphRoot, driver: store.graphDriverName };
-    } catch (error) {
-      if (signal?.aborted || !isFleetError(error)) throw error;
-      return undefined;
-    }
-  }
-
-  async #sync(timeoutMs: number, signal?: AbortSignal): Promise<void> {
-    const root = (await this.#locateStorage(signal))?.root;
-    await withDeadline(timeoutMs, "sync", (limit) => syncStorage(root, limit), defined({ signal }));
-  }
-
-  /**
-   * Syncs Podman's storage to disk and ignores a failure. A container works without the sync, and is recreated if a
-   * power failure damages it.
-   */
-  async #trySync(): Promise<void> {
-    await this.#sync(CONTAINER_SYNC_MS).catch(() => {});
-  }
-
-  async pull(image: string, signal: AbortSignal, options: PullOptions = {}): Promise<string> {
-    await this.#removeStrayLayers(signal);
-    const login = options.login ?? await storedLogin(this.#registryAuthFile, image);
-    const id = this.#resuming === undefined
-      ? await pullImage(this.#api, { image, login, signal }, { timeoutMs: this.#pullTimeoutMs })
-      : await this.#resuming.pull(image, signal, { ...options, login });
-    await this.#syncImage(image, signal);
-    // The pull has succeeded even if this cleanup fails. Leftover downloads are removed once the image is no longer
-    // wanted.
-    await this.#resuming?.discard((record) => record.image === image, options.onPulled).catch(() => {});
-    return id;
-  }
-
-  async discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void> {
-    await this.#incomplete?.remove();
-    await this.#resuming?.discard(({ image }) => !isWanted(image), onPulled);
-  }
-
-  async discardLayers(image: string): Promise<void> {
-    await this.#resuming?.leftovers.discardLayers(image);
-  }
-
-  /** Returns the ID of an image. Null if the image is missing, or too damaged for Podman to describe. */
-  async #lookUp(image: string): Promise<string | null> {
-    try {
-      return (await this.#inspectImage(image))?.Id ?? null;
-    } catch (error) {
-      if (!isOtherRefusal(error)) throw error;
-      return null;
-    }
-  }
-
-  async #syncImage(image: string, signal: AbortSignal): Promise<void> {
-    try {
-      await this.#sync(this.#pullTimeoutMs, signal);
-    } catch (error) {
-      signal.throwIfAborted();
-      throw engineError("E_ENGINE_PULL", `Cannot write ${image} to the disk: ${errorText(error)}`, error);
-    }
-  }
-
-  /**
-   * Removes the damaged layers that a power failure during a pull has left without an image. Only Podman's
-   * `system check` can do that. The check also removes unused damaged images, but no container or volume. Podman 4
-   * lacks the check and does not need it: its pull succeeds, and the layers are removed with the image.
-   */
-  async #removeStrayLayers(signal: AbortSignal): Promise<void> {
-    const storage = await this.#locateStorage(signal);
-    if (storage === undefined || !await hasStrayDamagedLayer(storage)) return;
-    const query = { quick: "true", repair: "true", unreferenced_layer_max_age: "0s" };
-    const request = { what: "remove damaged layers", method: "POST", path: "/libpod/system/check", query } as const;
-    // Ignore Podman's answer. Even if the damaged layers remain, the image being pulled might not need them.
-    await this.#api.ask({ ...request, timeoutMs: this.#pullTimeoutMs, signal });
-  }
-
-  async freeBytes(): Promise<number | null> {
-    const storage = await this.#locateStorage();
-    return storage === undefined ? null : await freeBytesAt(storage.root);
-  }
-
-  removeImage(id: string): Promise<boolean> {
-    return this.#removeWithRoom(id, () => this.#removeImage(id));
-  }
-
-  /** Runs the removal of an image so that it works on a full disk, and so that a power cut leaks none of its layers. */
-  #removeWithRoom(id: string, removal: () => Promise<boolean>): Promise<boolean> {
-    const remove = () => this.withRoom(removal);
-    return this.#resuming?.leftovers.whileRemoving(id, remove) ?? remove();
-  }
-
-  async #removeImage(id: string): Promise<boolean> {
-    const code = await this.#requestRemoval(id);
-    if (code <= 2 || await this.imageId(id) !== null) return code <= 1;
-    // The image is damaged and has several names, so remove the names and try again. A forced removal would also delete
-    // every container that uses the image, even someone else's.
-    const what = `remove the image ${id.slice(0, 12)}`;
-    await this.#api.expect({ what, method: "POST", path: `/libpod/images/${encodeURIComponent(id)}/untag` }, [201]);
-    return await this.#requestRemoval(id) <= 1;
-  }
-
-  /**
-   * Asks Podman once to remove an image.
-   *
-   * @returns the exit code of `podman rmi`: 1 if there is no such image, 2 if it is in use, 125 if it has several names
-   */
-  async #requestRemoval(id: string): Promise<number> {
-    const what = `remove the image ${id.slice(0, 12)}`;
-    // Without noprune Podman also removes dangling parent images, which may be someone else's.
-    const query = { images: id, force: "false", noprune: "true" };
-    const answer = await this.#api.expect({ what, method: "DELETE", path: "/libpod/images/remove", query }, [200]);
-    return decodeAnswer(what, object({ ExitCode: integer(0) }), answer).ExitCode;
-  }
-
   create(spec: ContainerSpec): Promise<string> {
     return this.withRoom(() => this.#create(spec));
   }
 
   async #create(given: ContainerSpec): Promise<string> {
     const what = `create ${given.name}`;
-    const image = given.inheritedVolumes?.length ? await this.#inspectImage(given.image) : null;
+    const imageVolumes = given.inheritedVolumes?.length ? await this.imageStore.declaredVolumes(given.image) : [];
     const versions = await readVersions(this.#api);
     const suffix = given.network?.address === undefined ? "" : STATIC_ADDRESS_SUFFIX;
     const labels = { ...given.labels, [VERSION_LABEL]: versions.Version + suffix };
@@ -580,7 +361,7 @@ export class PodmanEngine implements ContainerEngine {
     const send = (sent: ContainerSpec) =>
       this.#files.lend(filesOf(sent), async (files) => {
         const complete = await withBaseHosts(sent, this.#hostsFolder);
-        const body = specGenerator(complete, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {}), files);
+        const body = specGenerator(complete, this.#logSettings, imageVolumes, files);
         return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
       });
     const withLowPorts = await this.networking.withLowPorts(spec, versions);
@@ -597,13 +378,13 @@ export class PodmanEngine implements ContainerEngine {
     });
     const { Id } = decodeAnswer(what, object({ Id: anyString }), answer);
     this.#unstarted.add(Id);
-    await this.#trySync();
+    await this.#storage.trySync();
     return Id;
   }
 
   async #ensureNetwork(network: ContainerNetwork): Promise<void> {
     // Sync a new network to disk. Otherwise a power cut could lose the network, and its containers would never start.
-    if (await this.networking.ensure(network)) await this.#trySync();
+    if (await this.networking.ensure(network)) await this.#storage.trySync();
   }
 
   async start(id: string): Promise<void> {
@@ -624,7 +405,7 @@ export class PodmanEngine implements ContainerEngine {
     });
     // The first start copies files from the image into new volumes. Sync them to disk, because pulling the image again
     // would not repair copies that a power cut has damaged.
-    if (this.#unstarted.delete(id)) await this.#trySync();
+    if (this.#unstarted.delete(id)) await this.#storage.trySync();
   }
 
   /**
@@ -716,17 +497,18 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async reserveSpace(): Promise<void> {
-    const storage = this.#loans && await this.#locateStorage();
+    const storage = this.#loans && await this.#storage.locate();
     if (storage !== undefined) await this.#loans?.refill(storage.root);
   }
 
   get storageFolder(): string | undefined {
-    return this.#storage?.root;
+    return this.#storage.knownRoot;
   }
 
   isDiskFull(): boolean {
-    const storage = this.#storage && readDiskSpace(this.#storage.root);
-    return storage ? isFull(storage.free) : this.#loans?.isDiskFull ?? false;
+    const root = this.#storage.knownRoot;
+    const space = root === undefined ? undefined : readDiskSpace(root);
+    return space ? isFull(space.free) : this.#loans?.isDiskFull ?? false;
   }
 
   withRoom<T>(step: () => Promise<T>, terms?: LoanTerms): Promise<T> {
@@ -737,7 +519,7 @@ export class PodmanEngine implements ContainerEngine {
   async #keepVolumes(id: string): Promise<void> {
     if (isBefore(await this.version(), 5, 0)) return;
     for (const { name } of (await this.inspect(id)).volumes) {
-      if (await keepVolume(this.#api, name)) await this.#trySync();
+      if (await keepVolume(this.#api, name)) await this.#storage.trySync();
     }
   }
 

@@ -145,7 +145,7 @@ async function isImageThere(
   { image, policy, repairs }: Extract<Step, { kind: "pull" }>,
   { engine, puller, slots = [] }: ApplyOptions,
 ): Promise<boolean> {
-  if (imageId !== undefined && await engine.imageId(imageId) !== null) return true;
+  if (imageId !== undefined && await engine.imageStore.imageId(imageId) !== null) return true;
   const state = puller.state(key, image);
   if (state?.kind === "pulling") return false;
   if (state?.kind === "failed") {
@@ -154,7 +154,7 @@ async function isImageThere(
     throw engineError("E_ENGINE_PULL", `Cannot repair a damaged image: ${state.error.message}`, state.error);
   }
   const isPulled = state?.kind === "done";
-  if ((isPulled || policy !== "always") && await engine.imageId(image) !== null) return true;
+  if ((isPulled || policy !== "always") && await engine.imageStore.imageId(image) !== null) return true;
   if (policy === "probe" && isPulled) return !repairs || await canRepair(key, repairs, slots, engine, puller);
   if (policy === "never") {
     throw engineError(

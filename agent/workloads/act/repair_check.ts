@@ -23,7 +23,7 @@ export async function canRepair(
   key: string,
   imageId: string,
   slots: readonly SlotPlan[],
-  engine: Pick<ContainerEngine, "imagesSharingDamage" | "list">,
+  engine: Pick<ContainerEngine, "imageStore" | "list">,
   puller: ImagePuller,
 ): Promise<boolean> {
   const probes = new Map<string, string>();
@@ -32,7 +32,7 @@ export async function canRepair(
     for (const one of [key, ...probes.keys()]) puller.forget(one);
     return engineError("E_ENGINE_NO_IMAGE", `Cannot repair a damaged image: ${why}`);
   };
-  const images = await engine.imagesSharingDamage(imageId);
+  const images = await engine.imageStore.imagesSharingDamage(imageId);
   for (const container of (await engine.list({})).filter((one) => images.includes(one.imageId))) {
     const slot = slots.find(({ steps }) => steps.some((step) => step.kind === "remove" && step.id === container.id));
     if (slot?.key === key) continue;

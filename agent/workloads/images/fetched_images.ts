@@ -15,7 +15,7 @@ import {
   RegistryLimitError,
   UnmappedOwnerError,
 } from "../../podman/engine_error.ts";
-import type { ContainerEngine, EngineContainer, PullOptions } from "../../podman/port.ts";
+import type { EngineContainer, ImageStore, PullOptions } from "../../podman/port.ts";
 import type { FetchedImage, KeptWorkloads, RefusedImage, UnfitImage } from "../kept_workloads.ts";
 import type { KeptImages } from "../plan/deployment_record.ts";
 import type { PullReports } from "./pull_reports.ts";
@@ -41,11 +41,6 @@ const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
  * downloaded again. Waiting alone is not enough.
  */
 const FULL_RETRY_FREED_MIN_BYTES = 1_024 * 1_024;
-
-type ImageEngine = Pick<
-  ContainerEngine,
-  "discardDownloads" | "discardLayers" | "freeBytes" | "imageId" | "imagesSharingDamage" | "pull" | "removeImage"
->;
 
 type LoginFor = (image: string) => Promise<RegistryLogin | undefined>;
 
@@ -100,7 +95,7 @@ function isOver(backoff: PullBackoff, nowMs: number, freeBytes: number | null): 
 
 /** Tracks the images that the agent pulled. Other images are removed only if they hold a damaged layer. */
 export class FetchedImages {
-  readonly #engine: ImageEngine;
+  readonly #store: ImageStore;
   readonly #keep: number;
   readonly #clock: Clock;
   readonly #loginFor: LoginFor;
@@ -123,14 +118,14 @@ export class FetchedImages {
    * @param save Writes {@link images} to the disk
    */
   constructor(
-    engine: ImageEngine,
+    store: ImageStore,
     keep: number,
     clock: Clock,
     loginFor: LoginFor,
     reports: PullReports,
     save: () => Promise<unknown>,
   ) {
-    this.#engine = engine;
+    this.#store = store;
     this.#keep = keep;
     this.#clock = clock;
     this.#loginFor = loginFor;
@@ -205,7 +200,7 @@ export class FetchedImages {
    */
   async discardDownloads(): Promise<void> {
     const isKept = (image: string) => this.#unfinished.size > 0 || this.#isWanted(image);
-    await this.#engine.discardDownloads(isKept, (id, image) => this.#adopt(id, image));
+    await this.#store.discardDownloads(isKept, (id, image) => this.#adopt(id, image));
   }
 
   /** Starts tracking an image, and saves the list at once, because an image that the agent forgets is never removed. */
@@ -238,15 +233,15 @@ export class FetchedImages {
   }
 
   async #pullIntact(image: string, signal: AbortSignal): Promise<void> {
-    const before = await this.#engine.imageId(image, signal);
+    const before = await this.#store.imageId(image, signal);
     const id = await this.#download(image, signal);
     if (id === before) return;
     this.#track(id, image);
-    if (await this.#engine.imageId(id, signal) !== null) return;
+    if (await this.#store.imageId(id, signal) !== null) return;
     // The pulled image is damaged. Remove the other damaged images along with it before pulling again. Images share
     // layers, and Podman keeps a damaged layer until the last image that uses it is gone.
-    for (const other of new Set([...await this.#engine.imagesSharingDamage(id), ...this.#images.map(({ id }) => id)])) {
-      if (await this.#engine.imageId(other, signal) === null) await this.#remove(other);
+    for (const other of new Set([...await this.#store.imagesSharingDamage(id), ...this.#images.map(({ id }) => id)])) {
+      if (await this.#store.imageId(other, signal) === null) await this.#remove(other);
     }
     if (this.#images.every((one) => one.id !== id)) this.#track(await this.#download(image, signal), image);
   }
@@ -263,7 +258,7 @@ export class FetchedImages {
     };
     while (true) {
       try {
-        const id = await this.#engine.pull(image, signal, options);
+        const id = await this.#store.pull(image, signal, options);
         this.#backoffs.delete(image);
         return id;
       } catch (error) {
@@ -292,10 +287,10 @@ export class FetchedImages {
    * @returns the free bytes
    */
   async #giveSpaceBack(image: string): Promise<number | null> {
-    await this.#engine.discardLayers(image).catch((error) => {
+    await this.#store.discardLayers(image).catch((error) => {
       if (!isFleetError(error)) throw error;
     });
-    return await this.#engine.freeBytes();
+    return await this.#store.freeBytes();
   }
 
   /**
@@ -314,7 +309,7 @@ export class FetchedImages {
   async #mustWait(backoff: PullBackoff): Promise<boolean> {
     const isFull = isFleetError(backoff.error, "E_ENGINE_DISK_FULL");
     if (isFull && await this.#makeRoom()) return false;
-    return !isOver(backoff, this.#clock.monotonicMs(), isFull ? await this.#engine.freeBytes() : null);
+    return !isOver(backoff, this.#clock.monotonicMs(), isFull ? await this.#store.freeBytes() : null);
   }
 
   /**
@@ -368,6 +363,6 @@ export class FetchedImages {
    * tag.
    */
   async #remove(id: string): Promise<void> {
-    if (await this.#engine.removeImage(id)) this.#images = this.#images.filter((one) => one.id !== id);
+    if (await this.#store.removeImage(id)) this.#images = this.#images.filter((one) => one.id !== id);
   }
 }

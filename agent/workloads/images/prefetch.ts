@@ -8,7 +8,7 @@ import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
 import type { DeploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
 import { type Clock, doubledMs } from "../../../lib/deadline.ts";
-import type { ContainerEngine } from "../../podman/port.ts";
+import type { ImageStore } from "../../podman/port.ts";
 import type { DesiredState, DesiredStateEntry } from "../desired_state.ts";
 import type { ImagePuller } from "./image_puller.ts";
 
@@ -29,14 +29,14 @@ interface Download {
 }
 
 export class Prefetch {
-  readonly #engine: Pick<ContainerEngine, "imageId">;
+  readonly #store: Pick<ImageStore, "imageId">;
   readonly #puller: ImagePuller;
   readonly #clock: Clock;
   /** The image downloads, under the same keys that are passed to `#puller`. */
   #downloads = new Map<string, Download>();
 
-  constructor(engine: Pick<ContainerEngine, "imageId">, puller: ImagePuller, clock: Clock) {
-    this.#engine = engine;
+  constructor(store: Pick<ImageStore, "imageId">, puller: ImagePuller, clock: Clock) {
+    this.#store = store;
     this.#puller = puller;
     this.#clock = clock;
   }
@@ -86,7 +86,7 @@ export class Prefetch {
     const state = this.#puller.state(key, image);
     if (state?.kind === "failed") throw state.error;
     if (state !== undefined) return state.kind === "done";
-    if (!isAlwaysPulled && await this.#engine.imageId(image) !== null) return true;
+    if (!isAlwaysPulled && await this.#store.imageId(image) !== null) return true;
     this.#puller.want(key, image, { isBackground: true });
     return false;
   }

@@ -107,9 +107,16 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
 
   const secrets = new DeliveredSecrets(options);
   const pullReports = new PullReports(clock, wake);
-  const images = new FetchedImages(engine, unusedImages, clock, (image) => secrets.loginFor(image), pullReports, save);
+  const images = new FetchedImages(
+    engine.imageStore,
+    unusedImages,
+    clock,
+    (image) => secrets.loginFor(image),
+    pullReports,
+    save,
+  );
   const puller = new ImagePuller(images, wake);
-  const prefetch = new Prefetch(engine, puller, clock);
+  const prefetch = new Prefetch(engine.imageStore, puller, clock);
   const fetching = { secrets, pullReports, images, puller, prefetch };
 
   const upkeepAttempts = new SlotAttempts(backoff);

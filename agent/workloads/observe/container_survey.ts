@@ -17,7 +17,7 @@ import { type EndedJob, endedJob } from "../kept_workloads.ts";
 import { type Inspection, slotKey, type SlotPlan } from "../plan/plan_slots.ts";
 import type { AnonymousVolumes } from "./anonymous_volumes.ts";
 
-type Engine = Pick<ContainerEngine, "imageDigest" | "imageId" | "inspect">;
+type Engine = Pick<ContainerEngine, "imageStore" | "inspect">;
 
 export class ContainerSurvey {
   readonly #engine: Engine;
@@ -115,7 +115,7 @@ export class ContainerSurvey {
 
   async #readDigest({ id, imageId }: EngineContainer, signal: AbortSignal): Promise<void> {
     if (imageId === "" || this.#digests.has(id)) return;
-    this.#digests.set(id, await this.#engine.imageDigest(imageId, signal).catch(ignoreRefusal) ?? null);
+    this.#digests.set(id, await this.#engine.imageStore.imageDigest(imageId, signal).catch(ignoreRefusal) ?? null);
   }
 
   digestOf(id: string): string | undefined {
@@ -128,7 +128,7 @@ export class ContainerSurvey {
    */
   async #isImageDamaged(imageId: string, signal: AbortSignal): Promise<boolean> {
     try {
-      return await this.#engine.imageId(imageId, signal) === null;
+      return await this.#engine.imageStore.imageId(imageId, signal) === null;
     } catch (error) {
       if (!isOtherRefusal(error)) throw error;
       return false;

@@ -123,7 +123,7 @@ export class FullLayers {
     // start the new containers by freeing its reserved disk space, but they would then have no room to write.
     if (!engine.isDiskFull() || this.#measuredAhead.get(change.deploymentId) === change.revision) return undefined;
     for (const { wanted } of change.incoming) {
-      if (await engine.imageId(wanted.image).catch(() => null) === null) return undefined;
+      if (await engine.imageStore.imageId(wanted.image).catch(() => null) === null) return undefined;
     }
     this.#measuredAhead.set(change.deploymentId, change.revision);
     return 0;

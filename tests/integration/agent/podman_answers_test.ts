@@ -137,13 +137,16 @@ Deno.test("the Podman adapter reads a pull's result from the end of its stream",
   ];
   for (const [body, expected] of streams) {
     await answered(() => new Response(body), async (engine) => {
-      const pull = () => engine.pull("r.io/a:1", AbortSignal.timeout(30_000));
+      const pull = () => engine.imageStore.pull("r.io/a:1", AbortSignal.timeout(30_000));
       if (expected === null) await pull();
       else assertMatch(await failure(pull), expected, body);
     });
   }
   await answered(() => Response.json({ message: "invalid reference" }, { status: 400 }), async (engine) => {
-    assertMatch(await failure(() => engine.pull("r.io/a:1", AbortSignal.timeout(30_000))), /invalid reference/);
+    assertMatch(
+      await failure(() => engine.imageStore.pull("r.io/a:1", AbortSignal.timeout(30_000))),
+      /invalid reference/,
+    );
   });
 });
 
@@ -157,9 +160,12 @@ Deno.test("the Podman adapter ends a hung pull on timeout or abort, and closes t
     });
     return new Response(stream);
   }, async (engine) => {
-    assertMatch(await failure(() => engine.pull("r.io/a:1", AbortSignal.timeout(30_000))), /^E_ENGINE_TIMEOUT/);
+    assertMatch(
+      await failure(() => engine.imageStore.pull("r.io/a:1", AbortSignal.timeout(30_000))),
+      /^E_ENGINE_TIMEOUT/,
+    );
     const ending = new AbortController();
-    const pulling = engine.pull("r.io/a:1", ending.signal);
+    const pulling = engine.imageStore.pull("r.io/a:1", ending.signal);
     const reason = new Error("drain");
     ending.abort(reason);
     assertEquals(await assertRejects(() => pulling, Error), reason);
@@ -170,11 +176,11 @@ Deno.test("the Podman adapter ends a hung pull on timeout or abort, and closes t
 Deno.test("the Podman adapter pulls an image that it cannot inspect, but needs proof to call an ID damaged", async () => {
   const failing = (message: string) => () => Response.json({ message }, { status: 500 });
   await answered(failing("runtime error: invalid memory address or nil pointer dereference"), async (engine) => {
-    assertEquals(await engine.imageId("r.io/a:1"), null);
-    assertMatch(await failure(() => engine.imageId("c0ffee")), /^E_ENGINE_REFUSED /);
+    assertEquals(await engine.imageStore.imageId("r.io/a:1"), null);
+    assertMatch(await failure(() => engine.imageStore.imageId("c0ffee")), /^E_ENGINE_REFUSED /);
   });
   await answered(failing("readlink /storage/overlay/l: invalid argument"), async (engine) => {
-    assertEquals(await engine.imageId("c0ffee"), null);
+    assertEquals(await engine.imageStore.imageId("c0ffee"), null);
   });
 });
 

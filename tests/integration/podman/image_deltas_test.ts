@@ -58,7 +58,7 @@ class World {
   }
 
   pull(tag: string, options?: PullOptions): Promise<string> {
-    return this.engine.pull(this.image(tag), AbortSignal.timeout(60_000), options);
+    return this.engine.imageStore.pull(this.image(tag), AbortSignal.timeout(60_000), options);
   }
 
   /** Pulls an image, and checks that the agent has downloaded about so many bytes and has logged this text. */
@@ -68,7 +68,7 @@ class World {
     assertStringIncludes(this.log, logged);
     assert(!this.log.includes("leaving a pull to Podman"), this.log);
     assertLess(Math.abs(this.registry.link.sentBytes - sizeBytes), OVERHEAD_BYTES, this.log);
-    assertEquals(await this.engine.imageId(this.image(tag)), id);
+    assertEquals(await this.engine.imageStore.imageId(this.image(tag)), id);
     return id;
   }
 
@@ -94,8 +94,8 @@ async function assertSameImage(world: World, format: "oci" | "docker"): Promise<
   const layersBefore = await storedLayers(world.storage);
   const id = await world.pullFor("2", CHANGE_BYTES, '"savedBytes":');
   const rebuilt = await described();
-  assertEquals(await world.engine.imageDigest(id), null);
-  assert(await world.engine.removeImage(id));
+  assertEquals(await world.engine.imageStore.imageDigest(id), null);
+  assert(await world.engine.imageStore.removeImage(id));
   assertEquals(await storedLayers(world.storage), layersBefore);
   assertEquals([...Deno.readDirSync(podman.downloads.folder)], []);
   await podman.podman("pull", world.image("2"));
@@ -116,7 +116,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     for (const tag of ["4", "stable"]) await world.registry.push(`${world.repository}:${tag}`, layers);
     const id = await world.pullFor("4", CHANGE_BYTES, "none is published");
     assertEquals(await world.pullFor("stable", 0), id);
-    assertEquals(await world.engine.imageId(world.image("4")), id);
+    assertEquals(await world.engine.imageStore.imageId(world.image("4")), id);
   },
 
   async "more layers than Podman asks for at once are all rebuilt"(world) {
@@ -142,8 +142,8 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await world.prepare();
     const id = await world.pull("2");
     await Deno.truncate(await world.unpackedFile(id));
-    assertEquals([await world.pull("2"), await world.engine.imageId(id)], [id, null]);
-    assert(await world.engine.removeImage(id));
+    assertEquals([await world.pull("2"), await world.engine.imageStore.imageId(id)], [id, null]);
+    assert(await world.engine.imageStore.removeImage(id));
     assertEquals(await world.pullFor("2", CHANGE_BYTES), id);
   },
 
@@ -154,7 +154,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await assertRejects(() => world.pull("2"), FleetError);
     assertStringIncludes(world.log, "an old file is damaged");
     world.registry.link.plan = () => ({ kind: "none" });
-    assert(await world.engine.imageDigest(await world.pullFor("2", LAYER_BYTES + 30_000)));
+    assert(await world.engine.imageStore.imageDigest(await world.pullFor("2", LAYER_BYTES + 30_000)));
   },
 
   async "the plain pull follows if a delta is damaged or gone, or starts from another image"(world) {
@@ -162,7 +162,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await world.publish("3", "2");
     await world.pullFor("3", LAYER_BYTES + 2 * CHANGE_BYTES, "none starts from a layer that the device has");
     await world.changeDeltas("shred", "--exact", "--iterations=1");
-    await world.engine.removeImage(
+    await world.engine.imageStore.removeImage(
       await world.pullFor("2", LAYER_BYTES + 2 * CHANGE_BYTES, "does not have the digest"),
     );
     await world.changeDeltas("rm");
@@ -180,7 +180,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await world.podman.writeUserFile("policy.json", JSON.stringify({ default: ACCEPT, transports: { docker } }));
     await assertRejects(() => world.pull("2"), FleetError, "signature");
     assertStringIncludes(world.log, "policy.json is not known to accept");
-    assertEquals(await world.engine.imageId(world.image("2")), null);
+    assertEquals(await world.engine.imageStore.imageId(world.image("2")), null);
   },
 };
 

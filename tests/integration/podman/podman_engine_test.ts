@@ -53,7 +53,7 @@ Deno.test({
       registry.login = "device-1:s3cr3t!?>~";
       const registryAuthFile = `${service.directory}/auth.json`;
       const engine = new PodmanEngine(service.socket, { registryAuthFile, downloads: service.downloads });
-      const pull = () => engine.pull(image, AbortSignal.timeout(60_000));
+      const pull = () => engine.imageStore.pull(image, AbortSignal.timeout(60_000));
       const write = (login: string, mode: number) => {
         const auths = { [registry.host]: { auth: btoa(login) }, "other.example": {} };
         return Deno.writeTextFile(registryAuthFile, JSON.stringify({ auths }), { mode });
@@ -168,12 +168,12 @@ Deno.test({
       const base = new Uint8Array(service.layer.length + 1_024);
       base.set(service.layer);
       const images = [service.registry.add("app", [base, service.layer]), service.registry.add("base", base)] as const;
-      const pull = (image: string) => engine.pull(image, AbortSignal.timeout(60_000));
+      const pull = (image: string) => engine.imageStore.pull(image, AbortSignal.timeout(60_000));
       const ids = [await pull(images[0]), await pull(images[1])] as const;
       await Deno.truncate(`${service.directory}/root/vfs/dir/${sha256Hex(base)}/bin/busybox`);
-      assertEquals(await engine.imagesSharingDamage(ids[1]), [...ids]);
-      for (const id of ids) assertEquals(await engine.removeImage(id), true);
-      assertEquals(await engine.imageId(await pull(images[1])), ids[1]);
+      assertEquals(await engine.imageStore.imagesSharingDamage(ids[1]), [...ids]);
+      for (const id of ids) assertEquals(await engine.imageStore.removeImage(id), true);
+      assertEquals(await engine.imageStore.imageId(await pull(images[1])), ids[1]);
     } finally {
       await service.close();
     }

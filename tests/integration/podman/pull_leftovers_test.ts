@@ -46,7 +46,7 @@ class World {
   }
 
   pull(image: string, signal = AbortSignal.timeout(60_000)): Promise<string> {
-    return this.engine.pull(image, signal, { onPulled: this.#onPulled });
+    return this.engine.imageStore.pull(image, signal, { onPulled: this.#onPulled });
   }
 
   async failToPull(image: string): Promise<void> {
@@ -54,7 +54,7 @@ class World {
   }
 
   discard(...wanted: string[]): Promise<void> {
-    return this.engine.discardDownloads((image) => wanted.includes(image), this.#onPulled);
+    return this.engine.imageStore.discardDownloads((image) => wanted.includes(image), this.#onPulled);
   }
 
   noise(): Promise<Uint8Array> {
@@ -151,7 +151,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const layer = await world.noise();
     const image = world.podman.registry.add("waiting", [layer, NO_ARCHIVE]);
     await world.failToPull(image);
-    await world.engine.discardLayers(image);
+    await world.engine.imageStore.discardLayers(image);
     assertEquals(world.has(layer), [false]);
     assertEquals(world.downloads().includes(`${sha256Hex(layer)}.${layer.length}`), true);
   },
@@ -162,7 +162,8 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await world.abortPodmansPull(registry.add("unpacked", layer));
     assertEquals(world.has(layer), [true]);
     const huge = registry.add("huge", await world.noise(), false, 2 ** 52);
-    const pull = () => world.engine.pull(huge, AbortSignal.timeout(60_000), { isWanted: (image) => image === huge });
+    const pull = () =>
+      world.engine.imageStore.pull(huge, AbortSignal.timeout(60_000), { isWanted: (image) => image === huge });
     await assertRejects(pull, FleetError, "no space left on device");
     assertEquals(world.has(layer), [false]);
   },
@@ -219,7 +220,9 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const id = (await podman.podman("pull", "--quiet", image)).stdout.trim();
     await world.interrupt(id, 3);
     await world.discard();
-    assertEquals([[...world.pulled], await world.engine.removeImage(id), world.has(layer)], [[image], true, [false]]);
+    assertEquals([[...world.pulled], await world.engine.imageStore.removeImage(id), world.has(layer)], [[image], true, [
+      false,
+    ]]);
   },
 
   async "a pull goes on without a new download, wherever a crash has ended the writing of its image"(world) {
@@ -234,7 +237,11 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
         await world.interrupt(id, items);
         const downloads = () => registry.requests.filter((request) => request.endsWith(sha256Hex(layer))).length;
         const before = downloads();
-        assertEquals([await world.pull(image), await world.engine.imageId(image), downloads()], [id, id, before]);
+        assertEquals([await world.pull(image), await world.engine.imageStore.imageId(image), downloads()], [
+          id,
+          id,
+          before,
+        ]);
       }
     }
   },
@@ -247,7 +254,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const childId = await world.pull(registry.add("child", [base, top]));
     for (const [image, id] of [[sibling, siblingId], [siblingId, siblingId], [childId, childId]] as const) {
       await world.interrupt(await world.pull(registry.add("interrupted", base)), 0);
-      assertEquals(await world.engine.imageId(image), id);
+      assertEquals(await world.engine.imageStore.imageId(image), id);
     }
   },
 
@@ -266,7 +273,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await world.interrupt(id, 1);
     world.clock.meanwhile = async () => void await world.podman.podman("pull", image);
     await world.discard();
-    assertEquals(await world.engine.imageId(image), id);
+    assertEquals(await world.engine.imageStore.imageId(image), id);
   },
 
   async "the layers of an image go even if a crash ends its removal after the first step"(world) {
@@ -274,9 +281,9 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const layer = await world.noise();
     const id = await world.pull(podman.registry.add("removed", layer));
     const engine = world.engine;
-    await engine.freeBytes();
+    await engine.imageStore.freeBytes();
     await podman.kill();
-    await assertRejects(() => engine.removeImage(id), FleetError);
+    await assertRejects(() => engine.imageStore.removeImage(id), FleetError);
     await world.editImages((images) => images.filter((image) => image.id !== id));
     assertEquals(world.has(layer), [true]);
     await world.discard();

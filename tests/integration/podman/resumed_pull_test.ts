@@ -27,7 +27,7 @@ class World {
   }
 
   pull(image: string, options: PullOptions = {}): Promise<string> {
-    return this.engine.pull(image, AbortSignal.timeout(60_000), options);
+    return this.engine.imageStore.pull(image, AbortSignal.timeout(60_000), options);
   }
 
   noise(mib: number): Promise<Uint8Array> {
@@ -110,7 +110,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     assertLess(registry.link.sentBytes, totalBytes + OVERHEAD_BYTES);
     assertLess(2 * MIB, seen[0]?.receivedBytes ?? 0);
     assertEquals(seen.at(-1), { receivedBytes: totalBytes, totalBytes });
-    assertEquals(await world.engine.imageId(second.reference), id);
+    assertEquals(await world.engine.imageStore.imageId(second.reference), id);
     assertEquals([(await world.images()).sort(), world.downloads()], [[first.reference, second.reference], []]);
   },
 
@@ -141,7 +141,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await world.requireSignature(image);
     registry.cutEvery(MIB / 2);
     const id = await world.pull(image.reference, { login: registry });
-    assertEquals(await world.engine.imageId(image.reference), id);
+    assertEquals(await world.engine.imageStore.imageId(image.reference), id);
     assertLess(registry.link.sentBytes, MIB + OVERHEAD_BYTES);
   },
 
@@ -150,7 +150,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const layer = await world.noise(0);
     const image = registry.add("stored-elsewhere", layer);
     registry.intercept = (request) => failForAgent(request, sha256Hex(layer));
-    assertEquals(await world.pull(image), await world.engine.imageId(image));
+    assertEquals(await world.pull(image), await world.engine.imageStore.imageId(image));
   },
 
   async "Podman gets a try after an hour in which the agent has not reached the registry again"(world) {
@@ -158,7 +158,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const clock = new SkippingClock();
     const engine = new PodmanEngine(socket, { downloads: { ...downloads, clock } });
     const image = registry.add("moved", await world.noise(0));
-    const pull = (signal = AbortSignal.timeout(60_000)) => engine.pull(image, signal);
+    const pull = (signal = AbortSignal.timeout(60_000)) => engine.imageStore.pull(image, signal);
     const begun = new AbortController();
     registry.intercept = () => void (world.downloads().some((path) => path.endsWith(".json")) && begun.abort());
     await assertRejects(() => pull(begun.signal));
@@ -167,7 +167,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     clock.skip(59 * 60_000);
     await assertRejects(() => pull(), FleetError, "status 502");
     clock.skip(60_000);
-    assertEquals(await pull(), await engine.imageId(image));
+    assertEquals(await pull(), await engine.imageStore.imageId(image));
   },
 
   async "a registry that falls silent during Podman's final pull fails it, and the next one downloads no layer"(world) {
@@ -176,7 +176,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const engine = new PodmanEngine(socket, { downloads: { ...downloads, clock } });
     const layer = await world.noise(0);
     const image = registry.add("silent", layer);
-    const pull = () => engine.pull(image, AbortSignal.timeout(60_000));
+    const pull = () => engine.imageStore.pull(image, AbortSignal.timeout(60_000));
     const asked = Promise.withResolvers<void>();
     registry.intercept = ({ headers, url }) => {
       if (headers.get("user-agent") === "harmony-fleet-agent" || !url.includes("/manifests/")) return undefined;
@@ -189,7 +189,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const skipping = setInterval(() => clock.skip(PODMAN_METADATA_IDLE_MAX_MS), 20);
     assertEquals(await failing.finally(() => clearInterval(skipping)) instanceof LostDownloadError, false);
     registry.intercept = () => undefined;
-    assertEquals(await pull(), await engine.imageId(image));
+    assertEquals(await pull(), await engine.imageStore.imageId(image));
     assertEquals(registry.requests.filter((request) => request.endsWith(sha256Hex(layer))).length, 1);
   },
 
@@ -198,7 +198,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const clock = new SkippingClock();
     const engine = new PodmanEngine(socket, { downloads: { ...downloads, clock } });
     const image = registry.add("limited", await world.noise(0));
-    const pull = () => engine.pull(image, AbortSignal.timeout(60_000));
+    const pull = () => engine.imageStore.pull(image, AbortSignal.timeout(60_000));
     // The agent asks for deltas with HEAD, which a registry does not count as a pull.
     const reads = () => registry.requests.filter((request) => /^GET .*\/limited\/manifests\//.test(request)).length;
     registry.intercept = ({ headers, url }) => {
@@ -213,7 +213,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     const before = reads();
     await assertRejects(pull, RegistryLimitError);
     clock.skip(600_000);
-    assertEquals([await pull(), reads()], [await engine.imageId(image), before + 1]);
+    assertEquals([await pull(), reads()], [await engine.imageStore.imageId(image), before + 1]);
   },
 
   async "layers come through the device's proxy"(world) {
@@ -249,9 +249,9 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     assertLess(registry.link.sentBytes, MIB + OVERHEAD_BYTES);
     assertEquals(world.downloads(), []);
     await world.pullPartly(old, 1);
-    await world.engine.discardDownloads(() => true);
+    await world.engine.imageStore.discardDownloads(() => true);
     assertLess(MIB / 2, Deno.statSync(world.partialLayer()).size);
-    await world.engine.discardDownloads(() => false);
+    await world.engine.imageStore.discardDownloads(() => false);
     assertEquals(world.downloads(), []);
   },
 
@@ -264,7 +264,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     for (const _ of [1, 2]) await assertRejects(() => world.pull(reference), FleetError, "Source image rejected");
     assertLess(registry.link.sentBytes, MIB + OVERHEAD_BYTES);
     assertEquals(await world.images(), ["<none>:<none>"]);
-    await world.engine.discardDownloads(() => false);
+    await world.engine.imageStore.discardDownloads(() => false);
     assertEquals([await world.images(), world.downloads()], [[], []]);
   },
 
@@ -286,7 +286,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     registry.cutEvery(MIB, MIB);
     await assertRejects(() => world.pull(reference), LostDownloadError);
     registry.cutEvery(8 * MIB);
-    assertEquals(await world.pull(reference), await world.engine.imageId(reference));
+    assertEquals(await world.pull(reference), await world.engine.imageStore.imageId(reference));
     assertLess(registry.link.sentBytes, 2 * MIB + OVERHEAD_BYTES);
   },
 
@@ -353,7 +353,7 @@ Deno.test({
       podman.registry.intercept = () => undefined;
       await world.setPolicy({ default: ACCEPT });
       await t.step(name, () => run(world));
-      await world.engine.discardDownloads(() => false);
+      await world.engine.imageStore.discardDownloads(() => false);
       // The records of aborted pulls stay for a while.
       for (const path of world.downloads()) await Deno.remove(path);
       await podman.reset();
