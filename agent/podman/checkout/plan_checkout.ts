@@ -65,37 +65,21 @@ interface Observed {
   readonly now: string;
 }
 
-/** @param record The volume's record, without a pending checkout */
-export function planCheckout(record: CheckoutRecord, goal: Goal, { imageOwner, now, survey }: Observed): Operation[] {
-  const { deploymentId } = goal;
-  const declaredOwner = declaredOwnerOf(goal);
-  const chosenOwner = declaredOwner ?? imageOwner;
-  const owner = chosenOwner ?? survey.found.get("data")?.owner ?? ROOT_OWNER;
-  const number = Math.max(record.lastNumber, survey.lastNumber) + 1;
-  // The files of another deployment have no part in this one's failure.
-  const failure = record.deploymentId === deploymentId ? goal.failure : undefined;
-  const steps = planSteps(record, { ...goal, failure }, survey, number);
-  const generation = {
-    number,
-    from: record.treeId,
-    to: goal.treeId,
-    at: now,
-    isRejected: failure !== undefined,
-    entries: [],
-  };
-  const during: CheckoutRecord = {
-    ...record,
-    deploymentId,
-    owners: [...new Set([...record.owners, owner])],
-    lastNumber: steps.length === 0 ? record.lastNumber : number,
-    expired: [],
-    pending: { generation, steps },
-  };
-  const lacksOwner = record.lacksOwner && chosenOwner === undefined;
-  const after = { ...defined({ ...afterCompletion(during), declaredOwner }), owners: [owner], lacksOwner };
+/**
+ * Plans the operations that bring a volume to its goal, in the order above.
+ *
+ * @param record The volume's record, without a pending checkout
+ */
+export function planCheckout(record: CheckoutRecord, goal: Goal, observed: Observed): Operation[] {
+  const ownership = ownershipAfter(record, goal, observed);
+  const { owner } = ownership;
+  const pending = planPending(record, goal, observed);
+  const { steps } = pending;
+  const during = recordDuring(record, goal, pending, owner);
+  const after = recordAfter(during, ownership);
   // A volume with data keeps the owner of its root. `PodmanVolumes` changes that one, and can change it back.
-  const root: Location[] = record.lacksOwner && !lacksOwner ? ["data"] : [];
-  const owned = [...root, ...formerlyOwned(record, goal.tree, steps, survey, owner)];
+  const root: Location[] = record.lacksOwner && !ownership.lacksOwner ? ["data"] : [];
+  const owned = [...root, ...formerlyOwned(record, goal.tree, steps, observed.survey, owner)];
   return [
     ...deletions(record.expired),
     ...staging(goal.files, steps, owner),
@@ -108,6 +92,53 @@ export function planCheckout(record: CheckoutRecord, goal: Goal, { imageOwner, n
     recording(after),
     ...deletions(after.expired),
   ];
+}
+
+interface Ownership {
+  /** The owner of the shipped files. */
+  readonly owner: string;
+  readonly declaredOwner: string | undefined;
+  readonly lacksOwner: boolean;
+}
+
+/** Decides who owns the shipped files: the declared owner, or else the image's, or else that of the volume's root. */
+function ownershipAfter(record: CheckoutRecord, goal: Goal, { imageOwner, survey }: Observed): Ownership {
+  const declaredOwner = declaredOwnerOf(goal);
+  const chosenOwner = declaredOwner ?? imageOwner;
+  const owner = chosenOwner ?? survey.found.get("data")?.owner ?? ROOT_OWNER;
+  return { owner, declaredOwner, lacksOwner: record.lacksOwner && chosenOwner === undefined };
+}
+
+type Pending = NonNullable<CheckoutRecord["pending"]>;
+
+/** Plans the checkout's steps, and the generation that will receive their entries. */
+function planPending(record: CheckoutRecord, goal: Goal, { now, survey }: Observed): Pending {
+  // After the loss of a record, `saved` can have higher numbers than the record knows.
+  const number = Math.max(record.lastNumber, survey.lastNumber) + 1;
+  // The files of another deployment have no part in this one's failure.
+  const failure = record.deploymentId === goal.deploymentId ? goal.failure : undefined;
+  const isRejected = failure !== undefined;
+  const generation = { number, from: record.treeId, to: goal.treeId, at: now, isRejected, entries: [] };
+  const steps = planSteps(record, { ...goal, failure }, survey, number);
+  return { generation, steps };
+}
+
+/** The record that announces the steps. */
+function recordDuring(record: CheckoutRecord, { deploymentId }: Goal, pending: Pending, owner: string): CheckoutRecord {
+  return {
+    ...record,
+    deploymentId,
+    owners: [...new Set([...record.owners, owner])],
+    lastNumber: pending.steps.length === 0 ? record.lastNumber : pending.generation.number,
+    expired: [],
+    pending,
+  };
+}
+
+/** The record that says that the steps are done. */
+function recordAfter(during: CheckoutRecord, { declaredOwner, lacksOwner, owner }: Ownership): CheckoutRecord {
+  const completed = defined({ ...afterCompletion(during), declaredOwner });
+  return { ...completed, owners: [owner], lacksOwner };
 }
 
 export function recording(record: CheckoutRecord): Operation {

@@ -1,6 +1,6 @@
 /**
  * The record of a checked-out volume, which lies beside the volume's data. It says which files were shipped, and what
- * each of the last checkouts has displaced. This module does no I/O.
+ * each of the last checkouts has displaced. `history.ts` defines the terms. This module does no I/O.
  *
  * @module
  */
@@ -63,9 +63,12 @@ const entry = object({
   leftAs: optional(word),
   /** Set for an `edit` that is a folder. */
   isFolder: optional(flag),
-  /** Set if a release that then failed has put it there. It is never restored. */
+  /** Set if a rollback found the content, which is then never restored. `trial` means a failed startup check. */
   failure: optional(oneOf(["trial", "crashes"])),
-  /** If a return has brought it back: the numbers of the generations that had displaced it before, oldest first. */
+  /**
+   * Set if a return had restored the path before this checkout: the numbers of the generations that had displaced the
+   * restored content, oldest first. `firstDisplacement()` in `returns.ts` shows what they are for.
+   */
   earlier: optional(numbers),
 });
 export type Entry = Decoded<typeof entry>;
@@ -77,13 +80,13 @@ const generation = object({
   from: word,
   to: word,
   at: instant,
-  /** Whether the release that left had failed. */
+  /** Whether the checkout was a rollback, because the release with the tree `from` had failed. */
   isRejected: flag,
   entries: list(entry, ANY_NUMBER),
 });
 export type Generation = Decoded<typeof generation>;
 
-/** What a return has brought back: its {@link stampOf}, and the `earlier` of the entry that will displace it again. */
+/** What a return has restored: its {@link stampOf}, and the `earlier` of the entry that will displace it again. */
 const restoredContent = object({ stamp: word, earlier: numbers });
 
 /** How a checkout changes one path: it clears the path, and later fills it. */
@@ -95,8 +98,9 @@ const step = object({
   clearsTo: optional(location),
   /** From where the path is filled, alone or with a parent. The path has been filled once that is gone. */
   fillsFrom: optional(location),
-  /** The number of the generation whose entry for the path the step undoes. */
+  /** The number of the generation whose entry for the path the step restores. That entry then leaves the history. */
   undoes: optional(integer(1)),
+  /** What the record's `restored` says of the path afterwards. */
   restores: optional(restoredContent),
 });
 export type Step = Decoded<typeof step>;
@@ -114,6 +118,7 @@ const checkoutRecord = object({
   owners: list(word, ANY_NUMBER),
   /** Whether the volume was new, and has not got its owner yet. Containers that only read it do not decide that. */
   lacksOwner: flag,
+  /** The number of the last generation that had a step. */
   lastNumber: integer(0),
   /** Oldest first. */
   history: list(generation, ANY_NUMBER),

@@ -1,6 +1,6 @@
 /**
  * Brings volumes to the files of their `checkout`: reads the record, surveys the volume, and executes the plan.
- * `docs/design/containers.md` explains the design.
+ * `history.ts` defines the terms with an example, and `docs/design/containers.md` explains the design.
  *
  * @module
  */
@@ -12,7 +12,7 @@ import { checkoutFilesOf } from "../../../lib/packed_files.ts";
 import { engineError, ignoreRefusal } from "../engine_error.ts";
 import type { CheckoutRequest, Checkouts, SavedEdit } from "../port.ts";
 import { withProgress } from "../with_progress.ts";
-import { afterInterruption, evidenceOf, formerContents, savedEditsOf } from "./history.ts";
+import { afterInterruption, evidenceOf, savedEditsOf } from "./history.ts";
 import { foldersOf, type Goal, isReached, making, needsImageOwner, planCheckout, recording } from "./plan_checkout.ts";
 import { locationsToSurvey } from "./plan_steps.ts";
 import {
@@ -25,6 +25,7 @@ import {
   ROOT_OWNER,
   treeOf,
 } from "./record.ts";
+import { contentsToRestore } from "./returns.ts";
 import type { CheckoutStorage, Operation } from "./storage.ts";
 
 export class VolumeCheckouts implements Checkouts {
@@ -45,34 +46,32 @@ export class VolumeCheckouts implements Checkouts {
   }
 
   async #apply(request: CheckoutRequest): Promise<void> {
-    const { checkout, source } = request.volume;
-    const files = checkoutFilesOf(checkout ?? {});
-    const tree = treeOf(files);
-    const goal = { ...request, files, tree, treeId: checkout === undefined ? NO_CHECKOUT : idOf(tree) };
+    const goal = goalOf(request);
     await this.#mutex.runExclusive(async () => {
-      const record = await this.#read(source).catch((error) => {
-        // Most volumes have never had a checkout, and must not depend on one.
-        if (checkout !== undefined) throw error;
-        return void ignoreRefusal(error);
-      });
+      const record = await this.#readFor(request);
       if (!isReached(record, goal)) {
-        const isReturn = goal.failure !== undefined || record !== undefined && formerContents(record, goal).size > 0;
-        await this.#storage.withRoom(() => this.#reach(goal), { isReturn });
+        await this.#storage.withRoom(() => this.#reach(goal), { isReturn: goesBack(record, goal) });
       }
       await this.#makeMountPoints(request);
     });
   }
 
+  /** Reads the record of a request's volume. */
+  async #readFor({ volume }: CheckoutRequest): Promise<CheckoutRecord | undefined> {
+    try {
+      return await this.#read(volume.source);
+    } catch (error) {
+      // Most volumes have never had a checkout, and must not depend on one.
+      if (volume.checkout !== undefined) throw error;
+      ignoreRefusal(error);
+      return undefined;
+    }
+  }
+
   async #reach(goal: Goal): Promise<void> {
     const { deploymentId, volume: { source } } = goal;
     const stored = await this.#read(source);
-    const holder = stored?.deploymentId ?? deploymentId;
-    if (holder !== deploymentId && await this.#storage.isHeldBy(source, holder)) {
-      throw engineError(
-        "E_ENGINE_REFUSED",
-        `Cannot check out ${source}: another deployment has a checkout of that volume; rename the volume`,
-      );
-    }
+    await this.#requireNoOtherHolder(stored, goal);
     const settled = stored?.pending === undefined ? stored : await this.#settle(source, stored);
     const survey = await this.#storage.survey(source, locationsToSurvey(settled, goal));
     const record = settled ?? firstRecord(deploymentId, survey.found.get("data"));
@@ -80,6 +79,16 @@ export class VolumeCheckouts implements Checkouts {
     const now = new Date(this.#clock.nowMs()).toISOString();
     await this.#storage.execute(source, planCheckout(record, goal, { survey, imageOwner, now }));
     await this.#read(source);
+  }
+
+  /** Refuses the checkout while a container of another deployment has its own checkout of the volume. */
+  async #requireNoOtherHolder(record: CheckoutRecord | undefined, { deploymentId, volume }: Goal): Promise<void> {
+    if (record === undefined || record.deploymentId === deploymentId) return;
+    if (!await this.#storage.isHeldBy(volume.source, record.deploymentId)) return;
+    throw engineError(
+      "E_ENGINE_REFUSED",
+      `Cannot check out ${volume.source}: another deployment has a checkout of that volume; rename the volume`,
+    );
   }
 
   /** Records how far an interrupted checkout has come. The next one destroys the evidence when it stages its files. */
@@ -135,4 +144,18 @@ export class VolumeCheckouts implements Checkouts {
     this.#records.set(volume, record);
     return record;
   }
+}
+
+/** Unpacks the files of a request. */
+function goalOf(request: CheckoutRequest): Goal {
+  const { checkout } = request.volume;
+  const files = checkoutFilesOf(checkout ?? {});
+  const tree = treeOf(files);
+  return { ...request, files, tree, treeId: checkout === undefined ? NO_CHECKOUT : idOf(tree) };
+}
+
+/** Whether a checkout is a rollback, or a return that restores something. */
+function goesBack(record: CheckoutRecord | undefined, goal: Goal): boolean {
+  if (goal.failure !== undefined) return true;
+  return record !== undefined && contentsToRestore(record, goal).size > 0;
 }
