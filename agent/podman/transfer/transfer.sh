@@ -56,7 +56,10 @@ copy() {
   done
   : >"/exchange/$END"
   exact_tar --create --file "$WORK/export.tar" --sparse --warning=no-file-ignored \
-    --directory /exchange "$INDEX" --directory /file "$@" --directory /exchange "$END"
+    --directory /exchange "$INDEX" --directory /file "$@" --directory /exchange "$END" && return
+  # The application starts before the next tidy, and must not find a disk that this copy has filled.
+  rm -f "$WORK/export.tar"
+  return 1
 }
 
 # unpack INDEX_MAX_BYTES VOLUME...: answers with the archive's index.

@@ -36,7 +36,7 @@ import { withSupportConnection } from "./support_session.ts";
 
 const HELP = `
 The device receives and checks the whole archive. Then it stops the deployment, swaps all volumes or none, and
-starts the deployment again. Jobs that write to these volumes run again, so that they migrate older data.
+starts the deployment again. Jobs that may have to migrate older data run again; --dry-run lists them.
 The device keeps the previous content for ${PREVIOUS_CONTENT_DAYS} days. Root on the device must first allow this, with
 'install.sh --allow-exec'. Without a terminal, the command needs --yes.
 
