@@ -46,6 +46,7 @@ Deno.test("completion offers commands, options, fields and resource names", asyn
     "explain release.spec.artifacts.sha": "release.spec.artifacts.sha256",
     "completion ": "bash zsh fish",
     "apply -f ": ":files",
+    "apply -f web.yaml --wa": "--wait",
     "nats restore ": ":files",
   };
   for (const [line, words] of Object.entries(cases)) assertEquals(await offered(line), words, line);

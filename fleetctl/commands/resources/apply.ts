@@ -51,12 +51,15 @@ import { indentText } from "../../render/description.ts";
 import { note, say, type Terminal } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../../runner.ts";
 import { warnOfVolumeExchanges } from "../../changes/volume_exchanges.ts";
+import { waitForApplied } from "./apply_wait.ts";
+import { takeTimeout } from "./wait.ts";
 
 const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
 
 const HELP = `
 Examples:
   fleetctl apply -f release.yaml --dry-run
+  fleetctl apply -f shop.yaml --wait --timeout 10m
   fleetctl apply -f devices.yaml -f release.yaml
   fleetctl apply -f fleet/    all .yaml, .yml and .json files in the folder
   fleetctl get device device-1 -o yaml | sed 's/staging/production/' | fleetctl apply -f -
@@ -69,23 +72,31 @@ fleetctl asks for confirmation before it starts a new task. On a terminal, it al
 from devices. Every other change takes effect immediately, so preview it with --dry-run. fleetctl refuses a deployment
 that would not fit into NATS's buckets.
 
+With --wait, --timeout and the exit codes are those of 'fleetctl wait'. It also waits for unchanged resources, and ends
+with each deployment's containers, a summary for many devices, or the error of a failing device. With -o json, that
+text goes to standard error. A dry run does not wait.
+
 Example manifests:
 ${indentText(EXAMPLES.join("\n---\n"))}`;
 
 type ApplyOptions = ChangeOptions & OutputOptions;
+type ApplyFlags = ApplyOptions & { readonly file?: string[]; readonly wait?: boolean };
 
 export function addApply(root: Command, runner: CommandRunner): void {
   const apply = root.command("apply").description("create or update resources from files")
     .usage("[options] -f FILE")
     .option("-f, --file <file>", "YAML or JSON file, folder, or - for standard input; required, repeatable", collect);
   addChangeOptions(apply).addOption(outputOption(["table", "json"]))
+    .option("--wait", "wait until the deployments and releases are ready, and the tasks are complete")
     .addHelpText("after", HELP)
-    .action(async ({ file: files = [], ...options }: ApplyOptions & { file?: string[] }) => {
+    .action(async ({ file: files = [], wait, ...options }: ApplyFlags) => {
       if (files.length === 0) apply.error("missing manifest: use -f FILE, or -f - for standard input");
       if (files.filter((file) => file === "-").length > 1) apply.error("-f - can be given only once");
+      const timeoutS = wait ? takeTimeout(root) : undefined;
       // The manifests are read before connecting, so that a typo is reported without a server.
       const inputs = await runner.runInterruptibly(() => readManifests(files, runner.world));
-      await runner.runConnected(applyCommand, { ...options, inputs });
+      if (wait) await runner.runConnected(applyAndWait, { ...options, inputs, timeoutS });
+      else await runner.runConnected(applyCommand, { ...options, inputs });
     });
 }
 
@@ -141,6 +152,16 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
     for (const [name, why] of delays) await note(context.terminal, `${name}: ${why}`);
   }
   return EXIT.ok;
+}
+
+async function applyAndWait(
+  request: ApplyRequest & { readonly timeoutS: number | undefined },
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<ExitCode> {
+  const exitCode = await applyCommand(request, context);
+  if (exitCode !== EXIT.ok || request.dryRun) return exitCode;
+  return await waitForApplied(request, context, signal);
 }
 
 function runSpecsOf(input: ManifestInput): TaskRunSpec[] {

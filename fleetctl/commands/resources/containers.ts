@@ -18,14 +18,21 @@ const COLUMNS: readonly Column<DeviceContainer>[] = [
   ...CONTAINER_COLUMNS,
 ];
 
+/**
+ * Prints the containers that these devices report.
+ *
+ * @param deployments The names of the deployments whose containers are shown. Defaults to all
+ */
 export async function printContainers(
   devices: readonly Device[],
-  { headers, output }: TableOptions,
+  { headers, output }: Pick<TableOptions, "headers" | "output">,
   context: CommandContext,
+  deployments?: readonly string[],
 ): Promise<void> {
   const { fleet, terminal } = context;
   const rows = await tableRows("Device", devices, context);
-  const items = rows.flatMap((row) => containersOf(row, fleet.nowMs()));
+  const reported = rows.flatMap((row) => containersOf(row, fleet.nowMs()));
+  const items = reported.filter(({ deployment }) => deployments?.includes(deployment) ?? true);
   const printJson = jsonPrinter(output);
   if (printJson) return await terminal.out(printJson({ items }));
   if (output === "yaml") return await terminal.out(yamlStream(items));

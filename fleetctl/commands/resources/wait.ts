@@ -58,13 +58,15 @@ interface WaitFlags extends SelectionOptions {
   readonly for: readonly Goal[];
 }
 
-interface WaitOptions extends NamedResources, WaitFlags {
+export interface WaitOptions extends NamedResources, WaitFlags {
   readonly timeoutS: number | undefined;
   /**
    * Says why the status does not reflect the awaited change yet, or returns undefined once it does. Needed for changes
    * that leave `metadata.generation` as it is, such as a secret's new value.
    */
   readonly whyOutdated?: (resource: Resource) => string | undefined;
+  /** Prints why a resource is blocked, in place of the usual advice. Also called for a resource that has timed out. */
+  readonly explain?: (resource: Resource) => Promise<void>;
 }
 
 export function addWait(root: Command, runner: CommandRunner): void {
@@ -137,6 +139,33 @@ export async function waitCommand(
   return await waiter.reportTimeout();
 }
 
+/**
+ * Runs several waits at the same time, because each wait watches only one kind. The first wait that is blocked or fails
+ * ends the others, and decides the exit code. A timeout ends no other wait, so that each reports what it has left.
+ */
+export async function waitForAll(
+  waits: readonly WaitOptions[],
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<ExitCode> {
+  const ending = new AbortController();
+  using _ = onAbort(signal, () => ending.abort(signal.reason));
+  const running = waits.map((wait) => waitCommand(wait, context, ending.signal));
+  const decisive = Promise.withResolvers<ExitCode>();
+  for (const wait of running) {
+    wait.then((exitCode) => {
+      if (exitCode !== EXIT.ok && exitCode !== EXIT.unfinished) decisive.resolve(exitCode);
+    }, decisive.reject);
+  }
+  const overall = Promise.all(running).then((codes) => codes.find((code) => code !== EXIT.ok) ?? EXIT.ok);
+  try {
+    return await Promise.race([decisive.promise, overall]);
+  } finally {
+    ending.abort();
+    await Promise.allSettled(running);
+  }
+}
+
 type Resource = ResourceOf[ResourceKind];
 
 /**
@@ -198,12 +227,15 @@ class Waiter {
       await note(terminal, `timed out waiting for ${qualifiedName(kind, name)}: ${text}`);
     }
     if (this.#open.size > shown.length) await note(terminal, `and ${this.#open.size - shown.length} more`);
+    for (const [, { resource }] of shown) {
+      if (resource !== undefined) await this.#options.explain?.(resource);
+    }
     return EXIT.unfinished;
   }
 
   async #judge(names: readonly string[]): Promise<ExitCode | undefined> {
     const { fleet, terminal } = this.#context;
-    const { kind, for: goals, timeoutS, whyOutdated } = this.#options;
+    const { explain, kind, for: goals, timeoutS, whyOutdated } = this.#options;
     const mustExist = !wants(this.#options, "create") && !wants(this.#options, "delete");
     if (names.length === 0 && wants(this.#options, "create")) return undefined;
     if (names.length === 0 && mustExist) {
@@ -233,7 +265,8 @@ class Waiter {
       const isHopeless = failures !== undefined && goals.some(isReadyGoal) && await hasRolledBack(resource, fleet);
       if ((unmet.state === "blocked" || isHopeless) && resource !== undefined) {
         await note(terminal, `${qualifiedName(kind, name)} needs attention: ${why}`);
-        await printAdvice(kind, resource, this.#context);
+        if (explain === undefined) await printAdvice(kind, resource, this.#context);
+        else await explain(resource);
         return EXIT.blocked;
       }
       this.#open.set(name, { resource, text: why });
