@@ -317,6 +317,13 @@ export class RestartCounts {
     }
   }
 
+  /** Ends the restart delays of a deployment's containers. */
+  endBackoffs(deploymentId: string): void {
+    for (const watched of this.#watched.values()) {
+      if (watched.deploymentId === deploymentId) watched.notBeforeMs = -Infinity;
+    }
+  }
+
   /** Whether the container is down and its restart delay has not ended yet. */
   isBackingOff(slot: SlotPlan): boolean {
     const watched = this.#watchedOf(slot);

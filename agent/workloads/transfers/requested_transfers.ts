@@ -36,7 +36,7 @@ const TIDY_FAILED = "cannot delete the files of an export or import";
 interface RequestedTransfersOptions extends Omit<TransferParts, "turns" | "watchStart"> {
   readonly announceStop: AnnounceStop;
   readonly changes: Pick<DeploymentChanges, "records" | "trials">;
-  readonly restarts: Pick<RestartCounts, "noteExcusedExit" | "recentOf">;
+  readonly restarts: Pick<RestartCounts, "endBackoffs" | "noteExcusedExit" | "recentOf">;
   readonly upkeepAttempts: Pick<SlotAttempts, "forget">;
   readonly log: Logger;
   /** How long a deployment must stay ready on swapped data. */
@@ -136,7 +136,10 @@ export class RequestedTransfers {
 
   /** The upkeep starts most containers after a transfer. It would wait longer each time, as for one that keeps breaking. */
   #announceStop(stop: PlannedStop): Promise<boolean> {
-    this.#options.upkeepAttempts.forget(effectsOf(stop).deploymentId);
+    const { deploymentId } = effectsOf(stop);
+    this.#options.upkeepAttempts.forget(deploymentId);
+    // The new data may be the cure for a crash loop.
+    if (stop.kind === "swap") this.#options.restarts.endBackoffs(deploymentId);
     return this.#options.announceStop(stop);
   }
 

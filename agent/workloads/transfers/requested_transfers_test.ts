@@ -337,6 +337,23 @@ test("an import cures a crashing application, whose earlier crashes do not fail 
   assertEquals(view(world)?.phase, "ready");
 });
 
+test("an import ends the pause of a container in a crash loop", async (device, world) => {
+  // Without its checkout in the archive, the container is not created anew.
+  assertEquals(await device.run({ export: { ...EXPORT.export, only: ["rows"] } }), undefined);
+  await world.clock.advance(WATCH_MS);
+  // The fourth pause lasts a minute.
+  for (let pauses = 0; pauses < 4; pauses++) {
+    await device.isBack();
+    while (runs(world).includes("api 4")) {
+      world.engine.restart(idOf(world, "api"));
+      await world.clock.advance(2_000);
+    }
+  }
+  const startMs = world.clock.monotonicMs();
+  assertEquals(await device.run(device.importRequest(["rows"])), undefined);
+  assertLess(world.clock.monotonicMs() - startMs, 30_000);
+});
+
 test("the same archive keeps the first previous content, which expires after a week", async (device, world) => {
   const stale = device.importRequest();
   assertEquals(await device.run(stale), undefined);
