@@ -18,13 +18,18 @@ const CHECK_UPDATER: Steps = [
   commandStep("on the device, as root", shell`systemctl status fleet-updater`),
   commandStep("if 'fleet-updater status' reports a corrupt journal", shell`fleet-updater repair`),
 ];
+/** The agent's Podman is rootless, so the system's own `podman.socket` says nothing about it. */
+const CHECK_PODMAN = commandStep(
+  "on the device, as root",
+  shell`systemctl --user -M fleet-agent@ status podman.socket`,
+);
 
 const STARTUP_STEPS: Readonly<Partial<Record<ReadinessStep, Steps>>> = {
   lock: [
     "a second fleet-agent is running on the device; stop the one that 'systemctl status fleet-agent' does not list",
   ],
   config: [`on the device, list the errors in ${AGENT_CONFIG}: fleet-agent --self-test`],
-  podman: [commandStep("on the device", shell`systemctl status podman.socket`)],
+  podman: [CHECK_PODMAN],
   clock: [CHECK_CLOCK],
   tls: [`check the server's certificate against caFile in ${AGENT_CONFIG}, and check the device's clock`],
   nats: [`check the device's login in ${AGENT_CONFIG}, and its permissions on the server`],
@@ -151,5 +156,6 @@ function unblockingSteps({ name, status }: AffectedDevice): Steps {
   // A deferred upgrade counts as this problem only if the updater has refused it, and leaves `blocked` unset.
   if (status.blocked === undefined) return REPAIR_UPDATER;
   const needsRepair = UPDATER_CAUSES.some((cause) => isBlockedBy(status, cause));
-  return needsRepair ? REPAIR_UPDATER : agentLogSteps(name);
+  if (needsRepair) return REPAIR_UPDATER;
+  return isBlockedBy(status, "podman") ? [CHECK_PODMAN, ...agentLogSteps(name)] : agentLogSteps(name);
 }

@@ -1,4 +1,4 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { DEFER_REASONS } from "../../../contracts/devices/device_blockers.ts";
@@ -103,6 +103,13 @@ Deno.test("describe advises on the cause of each deferred upgrade that status re
   for (const reason of DEFER_REASONS) {
     const { advice, findings } = await codesOf(await fleetWith(withCondition("UpgradeDeferred", reason)));
     assertEquals(advice, findings.map((code) => PROBLEM_RECORDS[code as ProblemCode].adviceCode), reason);
+  }
+});
+
+Deno.test("describe points to the Podman socket of the agent's user, not to that of the system", async () => {
+  for (const sample of [SAMPLES.AgentsNotReady, SAMPLES.AgentsBlocked]) {
+    const { out } = await runLine(await fleetWith(sample), "describe device till");
+    assertStringIncludes(out, "systemctl --user -M fleet-agent@ status podman.socket");
   }
 });
 
