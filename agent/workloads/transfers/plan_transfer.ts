@@ -57,6 +57,10 @@ export interface TransferPlan {
 export function planExport({ declared, deployment, only }: ExportRequest, state: DeviceState): TransferPlan {
   const record = state.records.find(({ name }) => name === deployment);
   const known = record?.current === undefined ? declared : namedVolumesOf(record);
+  if (record === undefined && known.length === 0) {
+    const names = state.records.map(({ name }) => name).join(", ");
+    throw new TransferRefusal("NotFound", `it runs no deployment ${deployment}${names && `, only ${names}`}`);
+  }
   const volumes = [...new Set(only ?? known)];
   requireExportable(deployment, volumes, known);
   requireNoOtherSwitch(volumes, record, state);

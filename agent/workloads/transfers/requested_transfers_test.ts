@@ -354,6 +354,11 @@ test("an import ends the pause of a container in a crash loop", async (device, w
   assertLess(world.clock.monotonicMs() - startMs, 30_000);
 });
 
+test("an export of a mistyped deployment names those that the device runs", async (device) => {
+  const request = { export: { deployment: "wbe-1", declared: [] } };
+  assertEquals(await device.run(request), "it runs no deployment wbe-1, only web-1");
+});
+
 test("the same archive keeps the first previous content, which expires after a week", async (device, world) => {
   const stale = device.importRequest();
   assertEquals(await device.run(stale), undefined);
@@ -376,7 +381,7 @@ test(
   async (device, world) => {
     world.desire([]);
     await world.until("the shop has left", () => world.engine.all.length === 0);
-    assertEquals(await device.run(EXPORT), "web-1 has no named volume on that device");
+    assertEquals(await device.run(EXPORT), "it runs no deployment web-1");
     assertEquals(await device.run({ export: { deployment: "web-1", declared: ["new"] } }), "it has no volume new");
     assertEquals(await device.run({ export: { deployment: "web-1", declared: ["rows", "site", "new"] } }), undefined);
     assertEquals(device.reports[0]?.plan?.leftOut, ["the volume new, which the device does not have"]);
