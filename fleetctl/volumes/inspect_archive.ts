@@ -75,7 +75,7 @@ export async function inspectArchive(
     throw problem === undefined ? error : refusal(problem);
   }
   index ??= readIndex(ends.head(), refusal);
-  if (!hasEndMarker(ends.tail())) throw refusal(CUT);
+  if (!hasEndMarker(ends.tail())) throw refusal(`${CUT} (its last member is not ${ARCHIVE_END_NAME})`);
   return { index, sha256: digest.hex(), sizeBytes: digest.sizeBytes };
 }
 
@@ -120,7 +120,9 @@ function readIndex(head: Buffer, refusal: (problem: string) => FleetError): Arch
   if (member.type === TYPE.pax) {
     member = memberAt(head, member.offset + Math.ceil(member.sizeBytes / BLOCK_BYTES) * BLOCK_BYTES);
   }
-  if (member.name !== `/${ARCHIVE_INDEX_NAME}`) throw refusal(FOREIGN);
+  if (member.name !== `/${ARCHIVE_INDEX_NAME}`) {
+    throw refusal(`${FOREIGN} (its first member is not ${ARCHIVE_INDEX_NAME})`);
+  }
   const body = head.subarray(member.offset, member.offset + member.sizeBytes);
   if (body.length < member.sizeBytes) throw refusal(CUT);
   try {

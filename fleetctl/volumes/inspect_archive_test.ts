@@ -59,6 +59,16 @@ Deno.test("a foreign file is refused, and so is an index that fleetctl cannot re
   await assertRefused(await sampleArchive({ index: escaping }), "its harmony-fleet.json is invalid: volumes[0].name");
 });
 
+Deno.test("an archive that was packed again in another order is told which member is out of place", async () => {
+  const sorted = await sampleArchive({ members: [ARCHIVE_END_NAME, ARCHIVE_INDEX_NAME] });
+  await assertRefused(
+    sorted,
+    "it was not made by 'fleetctl volume export' (its first member is not harmony-fleet.json)",
+  );
+  const unended = await sampleArchive({ members: [ARCHIVE_INDEX_NAME, "data/_data"] });
+  await assertRefused(unended, "it is cut short (its last member is not harmony-fleet.end)");
+});
+
 Deno.test("a large foreign file is refused without reading it to its end", async () => {
   let tarBytes = 0;
   const inspecting = inspectArchive(chunksOf(gzipSync(Buffer.alloc(20_000_000, "a"))), {
