@@ -228,7 +228,7 @@ export class PodmanTransfers implements VolumeTransfers {
       await this.#container.run(WHAT, { ...edit, timeoutMs: SCRIPT_MAX_MS, ...more });
     } catch (error) {
       const cause = isFleetError(error, "E_ENGINE_REFUSED") && await exchange.take("error");
-      throw cause ? engineError("E_ENGINE_REFUSED", cause.replaceAll("/file/", ""), error) : error;
+      throw cause ? engineError("E_ENGINE_REFUSED", cause.replaceAll("/file/", "")) : error;
     }
   }
 

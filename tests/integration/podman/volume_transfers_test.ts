@@ -5,6 +5,7 @@ import { dirname } from "node:path";
 import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import scriptSource from "../../../agent/podman/transfer/transfer.sh" with { type: "text" };
 import { containerContent } from "../../../contracts/containers/container_content.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 import { releaseOf, SITE } from "../../../testing/samples/checkout_samples.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
@@ -111,7 +112,8 @@ Deno.test({
           rm -rf x; mkdir x; tar -xf good.tgz -C x; ${damage}; gzip -f bad.tar`,
         );
         const archive = archiveOf(await Deno.readFile(`${service.directory}/bad.tar.gz`), ["db"]);
-        await assertRejects(() => importOf(transfers, archive), Error, refusal);
+        const error = await assertRejects(() => importOf(transfers, archive), Error, refusal);
+        assertEquals(errorText(error), error.message);
       }
       await transfers.tidy();
       assertEquals([await world.read("db"), await sh(volumes, "find . -name escaped")], [{ rows: "current" }, ""]);
