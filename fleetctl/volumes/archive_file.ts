@@ -58,6 +58,6 @@ async function asUsageError<T>(action: string, work: () => Promise<T>): Promise<
   try {
     return await work();
   } catch (error) {
-    throw inputError(fileSystemError(error, action).message, error);
+    throw inputError(fileSystemError(error, action).message);
   }
 }

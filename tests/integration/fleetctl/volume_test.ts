@@ -137,7 +137,7 @@ Deno.test("bad arguments and files are refused before the device is asked", asyn
   await Deno.symlink(file, `${folder}/link`);
   for (
     const [line, code, says] of [
-      [`export d1 web -o ${folder}/none/a.tgz`, EXIT.usage, /Cannot write \S+none\/a\.tgz: .*ENOENT/],
+      [`export d1 web -o ${folder}/none/a.tgz`, EXIT.usage, /Cannot write \S+none\/a\.tgz: .*\(ENOENT\)\n/],
       [`export d1 web -o ${folder}`, EXIT.usage, /it is not a regular file/],
       [`export d1 web -o ${folder}/link`, EXIT.usage, /it is not a regular file/],
       ["export d1 web -o -", EXIT.usage, /--output must name a file/],
