@@ -5,6 +5,10 @@
 # Usage: backup-volumes.sh GROUP DEPLOYMENT FOLDER
 set -eu
 
+if [ $# != 3 ]; then
+  echo "usage: ${0##*/} GROUP DEPLOYMENT FOLDER" >&2
+  exit 2
+fi
 group=$1 deployment=$2 folder=$3
 first_hour=2 last_hour=4 # by the device's time zone
 kept_files=14            # for each device
