@@ -12,11 +12,12 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { DEVICE_ID } from "../lab_fleet.ts";
 import { withSubscription } from "../package_lab.ts";
+import { runParts } from "../parts.ts";
 import type { Scenario } from "../scenario.ts";
 import { cutAfterSyncs, keepOn } from "../trials/power.ts";
-import { SETTINGS_GUARD, shortTrial } from "../trials/guard.ts";
+import { guardLogs, SETTINGS_GUARD, shortTrial } from "../trials/guard.ts";
 import { BAD_FSTAB, type Files, guidePin, publishSettings } from "../trials/settings.ts";
-import { FLEET_KEY, FLEET_SOURCE, runParts, type Shop, SHOP_TOOLS, withShop } from "../trials/shop.ts";
+import { FLEET_KEY, FLEET_SOURCE, type Shop, SHOP_TOOLS, withShop } from "../trials/shop.ts";
 
 const SHORT_TRIAL = `etc/${SETTINGS_GUARD.dropIn}`;
 
@@ -147,7 +148,7 @@ export const SETTINGS_TRIAL: Scenario = {
     "a canary undoes a wrong address, firewall, fstab and source, and survives an outage and a power cut in each state",
   options: { setupOptions: "--podman", startTimeoutSec: 90 },
   tools: SHOP_TOOLS,
-  run: (lab, note) => withShop(lab, {}, (shop) => runParts(shop, PARTS, note)),
+  run: (lab, note) => withShop(lab, {}, (shop) => runParts(shop, PARTS, note, () => guardLogs(lab.device))),
 };
 
 export const SETTINGS_OLDER_UPDATER: Scenario = {

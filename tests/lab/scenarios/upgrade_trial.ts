@@ -11,8 +11,9 @@ import { dirname } from "node:path";
 import { UPGRADE_ROOT_RESERVE_BYTES, UPGRADE_VAR_RESERVE_BYTES } from "../../../contracts/core/limits.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID } from "../lab_fleet.ts";
+import { runParts } from "../parts.ts";
 import type { Scenario } from "../scenario.ts";
-import { shortTrial, UPGRADE_GUARD } from "../trials/guard.ts";
+import { guardLogs, shortTrial, UPGRADE_GUARD } from "../trials/guard.ts";
 import {
   GOOD_PATCHES,
   NETWORK,
@@ -24,7 +25,7 @@ import {
 } from "../trials/patched_shop.ts";
 import { cutAfterSyncs } from "../trials/power.ts";
 import { BAD_FSTAB, guidePin } from "../trials/settings.ts";
-import { runParts, SHOP_TOOLS, withShop } from "../trials/shop.ts";
+import { SHOP_TOOLS, withShop } from "../trials/shop.ts";
 
 const UNDECIDED = /PackagesUndecided: .*the agent did not become ready/;
 const REJECTED = /PackagesRejected: /;
@@ -225,5 +226,7 @@ export const UPGRADE_TRIAL: Scenario = {
   options: { setupOptions: "--podman", startTimeoutSec: 90, hasPlainRoot: true },
   tools: SHOP_TOOLS,
   run: (lab, note) =>
-    withShop(lab, { hasPlainRoot: true }, async (shop) => runParts(await PatchedShop.start(shop), PARTS, note)),
+    withShop(lab, { hasPlainRoot: true }, async (shop) => {
+      await runParts(await PatchedShop.start(shop), PARTS, note, () => guardLogs(lab.device));
+    }),
 };

@@ -60,3 +60,8 @@ class Guard {
 
 export const SETTINGS_GUARD = new Guard("settings", "");
 export const UPGRADE_GUARD = new Guard("upgrade", "system-");
+
+/** The latest lines that the guards of both trials have logged. */
+export async function guardLogs(device: Device): Promise<string> {
+  return (await device.exec(["journalctl", "-n", "100", "-u", "fleet-*-trial.service"])).stdout;
+}

@@ -5,17 +5,15 @@
  */
 import { assertEquals, assertMatch } from "@std/assert";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
-import { deviceDeno } from "../../../testing/builds/lab_toolchain.ts";
-import { fleetAccountsConfig } from "../../../testing/servers/nats/server_config.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import type { Device, LabDeviceOptions } from "../device.ts";
-import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
+import type { LabFleet } from "../lab_fleet.ts";
 import { GROUP } from "../lab_operator.ts";
 import { type PackageLab, withSubscription } from "../package_lab.ts";
 import { RealStack, STACK_TOOLS } from "../real_stack/real_stack.ts";
 import { StackClient } from "../real_stack/stack_client.ts";
-import type { NoteFigure } from "../scenario.ts";
+import { SECOND_ID, startSecondDevice } from "../second_device.ts";
 import { SETTINGS_GUARD, TASK_TIMEOUT_MS, UPGRADE_GUARD } from "./guard.ts";
 import { keepOn } from "./power.ts";
 import { CERTIFICATE, type Files, publishSettings } from "./settings.ts";
@@ -24,7 +22,6 @@ export const SHOP_TOOLS: readonly string[] = [...REPOSITORY_TOOLS, ...STACK_TOOL
 export const FLEET_SOURCE = "/etc/apt/sources.list.d/harmony-fleet.sources";
 export const FLEET_KEY = "/etc/apt/keyrings/harmony-fleet.asc";
 export const SECOND_GROUP = "rest";
-const SECOND_ID = "lab-2";
 const CLIENT_PAUSE_MS = 750;
 
 /** The two devices, and what a team does with their settings. */
@@ -105,19 +102,8 @@ export class Shop {
   }
 }
 
-/** Installs a second device, without Podman, and subscribes it as the canary is. */
-async function addSecondDevice(lab: LabFleet, { fleetctl }: PackageLab, second: Device): Promise<void> {
-  const { operatorPassword, passwords, server } = lab.fleet;
-  await server.reload(fleetAccountsConfig({
-    programs: [{ user: "operator", password: operatorPassword }],
-    devices: [DEVICE_ID, SECOND_ID].map((deviceId) => ({ deviceId, password: passwords.get(DEVICE_ID) ?? "" })),
-  }));
-  await second.boot();
-  await second.exec(["systemctl", "is-system-running", "--wait"]);
-  const configuration = lab.configuration.replaceAll(DEVICE_ID, SECOND_ID);
-  await second.sh(
-    `sh /mnt/share/release-1.0.0-script/install.sh --form script --deno ${lab.denoCopy} ${configuration}`,
-  );
+/** Subscribes the second device as the canary is. */
+async function subscribe(lab: LabFleet, { fleetctl }: PackageLab, second: Device): Promise<void> {
   await second.sh("rm -rf /etc/apt/sources.list /etc/apt/sources.list.d/*; mkdir -p /etc/apt/keyrings");
   for (const path of [FLEET_SOURCE, FLEET_KEY]) await second.write(path, `${await lab.device.sh(`cat ${path}`)}\n`);
   const resource = { apiVersion: API_VERSION, kind: "Device", metadata: { name: SECOND_ID } };
@@ -134,35 +120,12 @@ export function withShop(
 ): Promise<void> {
   return withSubscription(lab, {}, async (packages) => {
     await using stack = await RealStack.start(lab);
-    const binds = {
-      [lab.denoCopy]: await deviceDeno(lab.arch, () => {}),
-      "/mnt/share": `${lab.fleet.directory}/share`,
-    };
-    await using second = await lab.kind.create({ system: lab.device.system, binds, ...secondOptions });
-    await addSecondDevice(lab, packages, second);
+    await using second = await startSecondDevice(lab, secondOptions);
+    await subscribe(lab, packages, second);
     await stack.release(packages.fleetctl);
     await using client = new StackClient(lab.device, CLIENT_PAUSE_MS);
     await using _canaryOn = keepOn(lab.device);
     await using _secondOn = keepOn(second);
     await story(new Shop(lab, second, packages, client));
   });
-}
-
-/** Runs the parts that `HARMONY_LAB_PARTS` names, or else all, and notes how long each takes. */
-export async function runParts<Subject extends { readonly lab: LabFleet }>(
-  subject: Subject,
-  parts: Readonly<Record<string, (subject: Subject) => Promise<void>>>,
-  note: NoteFigure,
-): Promise<void> {
-  const names = Object.keys(parts);
-  for (const name of Deno.env.get("HARMONY_LAB_PARTS")?.split(",") ?? names) {
-    const part = parts[name];
-    if (part === undefined) throw new Error(`HARMONY_LAB_PARTS: "${name}" is not one of ${names.join(", ")}`);
-    const startMs = performance.now();
-    await part(subject).catch(async (cause) => {
-      const log = await subject.lab.device.exec(["journalctl", "-n", "100", "-u", "fleet-*-trial.service"]);
-      throw new Error(`The part ${name} failed. The guard's log:\n${log.stdout}`, { cause });
-    });
-    note(`${name}_s`, Math.round((performance.now() - startMs) / 1_000));
-  }
 }
