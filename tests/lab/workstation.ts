@@ -1,5 +1,5 @@
 /**
- * An administrator's shell and terminal windows, for the scenario `support`.
+ * An administrator's shell and terminal windows, for the scenarios that reach into a device.
  *
  * @module
  */

@@ -30,6 +30,7 @@ END
 printf '%s\n' root:x:0: postgres:x:999: nogroup:x:65534: >etc/group
 install -d -m 1777 tmp
 install -d -o 999 -g 999 var/lib/postgresql
+install -d -o 65534 -g 65534 var/lib/redis
 install -d usr/local/bin var/lib/nginx
 chroot . /bin/busybox --install /usr/local/bin
 ln -f bin/busybox bin/sh
@@ -45,3 +46,4 @@ pack db $postgres/bin/postgres $postgres/bin/initdb $postgres/bin/pg_isready $po
 pack api usr/bin/python3 usr/lib/python3*
 pack web usr/sbin/nginx var/lib/nginx
 pack broker usr/sbin/mosquitto
+pack redis usr/bin/redis-server var/lib/redis

@@ -14,7 +14,7 @@ import { labCache, makeRunFolder, removeRunFolder } from "../run_folder.ts";
 const PACK_LAYERS = fileURLToPath(new URL("pack_layers.sh", import.meta.url));
 const FILES = fileURLToPath(new URL("files", import.meta.url));
 const PACKAGES = [
-  ...["busybox", "mosquitto", "nginx", "postgresql-15", "python3-paho-mqtt", "python3-psycopg2"],
+  ...["busybox", "mosquitto", "nginx", "postgresql-15", "python3-paho-mqtt", "python3-psycopg2", "redis-server"],
   // These two provide `ldd`.
   ...["bash", "libc-bin"],
 ];

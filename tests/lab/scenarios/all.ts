@@ -49,6 +49,8 @@ import { SYSTEM_UPGRADES } from "./system_upgrades.ts";
 import { TASK_RUNS } from "./task_runs.ts";
 import { UPDATER_PACKAGES } from "./updater_packages.ts";
 import { UPGRADES } from "./upgrades.ts";
+import { VOLUMES } from "./volumes.ts";
+import { VOLUMES_COST } from "./volumes_cost.ts";
 import { WAYS_BACK } from "./ways_back.ts";
 import { WORKLOAD_CHANGES } from "./workload_changes.ts";
 import { WORKLOAD_STORAGE } from "./workload_storage.ts";
@@ -98,6 +100,8 @@ export const SCENARIOS: readonly Scenario[] = [
   REAL_STACK,
   FROM_COMPOSE,
   SUPPORT,
+  ...VOLUMES,
+  VOLUMES_COST,
   ...REBOOTS,
   ...RECOVERY,
   ...PODMAN_UPGRADES,
