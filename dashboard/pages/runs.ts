@@ -24,6 +24,7 @@ import {
   link,
   type MarkupContent,
   panel,
+  panelAt,
   READING,
   remark,
   resourcePath,
@@ -82,7 +83,8 @@ export async function runsPage(visit: Visit): Promise<Page> {
     ),
     ended.length > 0 &&
     panel("By month", table("Months", MONTH_COLUMNS, [...Map.groupBy(ended, monthOf)], ([month]) => monthPath(month))),
-    panel(
+    panelAt(
+      "ended-runs",
       "Ended tasks",
       month && h`<p>Only ${month}. ${link("/runs#ended-runs", "Show all")}</p>`,
       history ? table("Ended tasks", runColumns(nowMs), rows, endedRunPath) ?? remark("None.") : READING,

@@ -133,7 +133,12 @@ function idOf(title: string): string {
 
 /** Renders a section with a title. The section's id is the title in kebab case. */
 export function panel(title: string, ...content: MarkupContent[]): Markup {
-  return h`<section class="panel" id="${idOf(title)}"><h2>${title}</h2>${content}</section>`;
+  return panelAt(idOf(title), title, ...content);
+}
+
+/** A panel whose id is part of an address, and so must not depend on its title. */
+export function panelAt(id: string, title: string, ...content: MarkupContent[]): Markup {
+  return h`<section class="panel" id="${id}"><h2>${title}</h2>${content}</section>`;
 }
 
 /** A panel that shows only its title until the reader opens it. */
