@@ -57,7 +57,7 @@ export async function waitForApplied(
   // With `-o json`, standard output must remain the one document that `apply` has printed.
   const terminal = output === "json" ? onStandardError(applyContext.terminal) : applyContext.terminal;
   const context = { ...applyContext, terminal };
-  const waits = waitsFor(inputs, timeoutS);
+  const waits = await waitsFor(inputs, timeoutS, context);
   if (waits.length === 0) {
     await note(terminal, "no deployment, release or task was applied, so there is nothing to wait for");
     return EXIT.ok;
@@ -69,14 +69,21 @@ export async function waitForApplied(
   return exitCode;
 }
 
-/** Decides what to wait for: one wait for each applied kind that has an awaited condition. */
-function waitsFor(inputs: readonly ManifestInput[], timeoutS: number | undefined): WaitOptions[] {
-  return RESOURCE_KINDS.flatMap((kind): WaitOptions[] => {
+/** Prepares one wait for each applied kind that has an awaited condition. */
+async function waitsFor(
+  inputs: readonly ManifestInput[],
+  timeoutS: number | undefined,
+  context: CommandContext,
+): Promise<WaitOptions[]> {
+  const waits: WaitOptions[] = [];
+  for (const kind of RESOURCE_KINDS) {
     const type = AWAITED_CONDITION[kind];
     const names = namesOf(kind, inputs);
-    if (type === undefined || names.length === 0) return [];
-    return [{ kind, names, selector: {}, for: [{ kind: "condition", type, status: "True" }], timeoutS }];
-  });
+    if (type === undefined || names.length === 0) continue;
+    const { found: stored } = await findResources({ kind, names }, context);
+    waits.push({ kind, names, selector: {}, for: [{ kind: "condition", type, status: "True" }], timeoutS, stored });
+  }
+  return waits;
 }
 
 function namesOf(kind: ResourceKind, inputs: readonly ManifestInput[]): string[] {

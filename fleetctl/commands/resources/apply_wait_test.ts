@@ -120,6 +120,27 @@ Deno.test("apply --wait takes neither success nor failure from the status of the
   }
 });
 
+Deno.test("apply --wait is not misled by a watch that lags behind its write", async () => {
+  const next = { ...WEB, spec: { ...WEB.spec, podmanV0: { containers: [{ name: "app", image: `${IMAGE}1` }] } } };
+  const histories = [() => fleetWith(statusOf(1, 1)), () => MemoryFleet.open()];
+  for (const open of histories) {
+    const [fleet, replica] = [await open(), await open()];
+    fleet.store.watch = replica.store.watch.bind(replica.store);
+    const { code, err } = await apply(fleet, [next], "--timeout 0");
+    assertEquals(code, EXIT.unfinished);
+    assertStringIncludes(err, "the operator has not processed this spec yet");
+  }
+});
+
+Deno.test("apply --wait ends if somebody deletes the deployment", async () => {
+  const fleet = await MemoryFleet.open();
+  const terminal = new MemoryTerminal();
+  const applying = apply(fleet, [WEB], "--timeout 1h", { terminal });
+  await waitUntil("the wait to begin", () => terminal.stderr.includes("waiting for"));
+  await fleet.store.delete("FleetDeployment", "web");
+  assertEquals((await applying).code, EXIT.notFound);
+});
+
 Deno.test("apply --wait says on a timeout that no device matches", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.deployment("web", { podmanV0 }, statusOf(0, 0));

@@ -67,6 +67,11 @@ export interface WaitOptions extends NamedResources, WaitFlags {
   readonly whyOutdated?: (resource: Resource) => string | undefined;
   /** Prints why a resource is blocked, in place of the usual advice. Also called for a resource that has timed out. */
   readonly explain?: (resource: Resource) => Promise<void>;
+  /**
+   * The named resources as the command has just stored them. In a NATS cluster, the watch may begin on a replica that
+   * lags, and so lack a resource or show its previous spec. These copies count until the watch has caught up.
+   */
+  readonly stored?: readonly Resource[];
 }
 
 export function addWait(root: Command, runner: CommandRunner): void {
@@ -181,6 +186,8 @@ class Waiter {
    * not been found.
    */
   readonly #open: Map<string, { readonly resource?: Resource | undefined; text?: string }>;
+  /** The generation of each resource in the option `stored`, by name. */
+  readonly #storedGenerations = new Map<string, number>();
   #hasListed = false;
   #hasPicked = false;
 
@@ -189,6 +196,10 @@ class Waiter {
     this.#context = context;
     this.#names = new Set(options.names);
     this.#open = new Map(options.names.map((name) => [name, {}]));
+    for (const resource of options.stored ?? []) {
+      this.#open.set(resource.metadata.name, { resource });
+      this.#storedGenerations.set(resource.metadata.name, resource.metadata.generation);
+    }
   }
 
   /**
@@ -214,8 +225,13 @@ class Waiter {
         code: "E_STORE_MALFORMED",
       });
     }
+    if (resource !== undefined && this.#predatesStored(resource)) return undefined;
     this.#open.set(name, { ...this.#open.get(name), resource });
     return this.#hasListed ? await this.#judge([name]) : undefined;
+  }
+
+  #predatesStored({ metadata: { generation, name } }: Resource): boolean {
+    return generation < (this.#storedGenerations.get(name) ?? 0);
   }
 
   async reportTimeout(): Promise<ExitCode> {
