@@ -112,8 +112,12 @@ async function tryToShow(print: () => Promise<void>, terminal: Terminal): Promis
     await print();
   } catch (error) {
     if (!(error instanceof FleetError) || error.code === "E_OUTPUT_CLOSED") throw error;
-    await note(terminal, `warning: the details are not shown: ${error.message}`);
+    await warnOfMissingDetails(error.message, terminal);
   }
+}
+
+function warnOfMissingDetails(problem: string, terminal: Terminal): Promise<void> {
+  return note(terminal, `warning: the details are not shown: ${problem}`);
 }
 
 /** Prints the containers of deployments with few targets, and a summary of each other deployment. */
@@ -128,7 +132,8 @@ async function printRunning(names: readonly string[], context: CommandContext): 
       await say(terminal, `${printable(summaryOf(deployment))}\n`);
       continue;
     }
-    const { found } = await fleet.deployments({ deploymentId: resourceIdentity(deployment.metadata).uid });
+    const { found, problem } = await fleet.deployments({ deploymentId: resourceIdentity(deployment.metadata).uid });
+    if (problem !== undefined) return await warnOfMissingDetails(problem, terminal);
     const targets = found.filter(({ desired }) => desired.kind !== "absent");
     deviceIds.push(...targets.map(({ deviceId }) => deviceId));
     listed.push(name);

@@ -212,6 +212,14 @@ Deno.test("apply --wait succeeds for a role that may not read devices", async ()
   assertStringIncludes(err, "warning: the details are not shown: Cannot read devices");
 });
 
+Deno.test("apply --wait says why it shows no containers if it cannot read the devices' reports", async () => {
+  const fleet = await fleetWith(statusOf(1, 1));
+  fleet.lose(BUCKETS.deploymentStatus);
+  const { code, err } = await apply(fleet, [WEB]);
+  assertEquals(code, EXIT.ok);
+  assertStringIncludes(err, "warning: the details are not shown: ");
+});
+
 Deno.test("apply --wait ends on an interrupt, and the resources stay applied", async () => {
   const fleet = await MemoryFleet.open();
   const terminal = new MemoryTerminal();
