@@ -25,6 +25,8 @@ export type WorkloadOutcome = "ready" | "pending" | "failed" | "silent";
 export interface WorkloadScript {
   /** Default `ready`. */
   readonly outcome?: (name: string, generation: number) => WorkloadOutcome;
+  /** The containers that it reports for a ready deployment. Default none. */
+  readonly containers?: DeploymentStatus["containers"];
 }
 
 /** Deployments of one device. */
@@ -107,6 +109,7 @@ export class ScriptedWorkloads {
     const outcome = this.#script.outcome?.(name, generation) ?? "ready";
     if (outcome === "silent") return;
     const failure = outcome === "failed" ? { reason: "ImageUnavailable", error: `app: no image for ${name}` } : {};
-    await this.publish(uid, outcome, { ...identityOf(entry), ...failure });
+    const containers = outcome === "ready" ? this.#script.containers ?? [] : [];
+    await this.publish(uid, outcome, { ...identityOf(entry), ...failure, containers });
   }
 }

@@ -212,6 +212,22 @@ test("fleetctl's commands work on a cluster, and keep what other tools have writ
   assertStringIncludes(stray.err, "this command uses the Kubernetes namespace default");
 });
 
+test("apply --wait follows each version of a deployment in the cluster", async (server) => {
+  await using fleet = await clusterFleet(server);
+  await fleet.operator();
+  fleet.world.device("d1");
+  fleet.world.workloads("d1", {
+    outcome: (_, generation) => generation === 2 ? "failed" : "ready",
+    containers: [{ name: "app", state: "running" }],
+  });
+  await fleet.world.groups("d1", ["edge"], { canary: "true" });
+  const apply = "$K apply -f - --wait --timeout 2m";
+  assertMatch(await fleet.fleetctl(apply, web(1)), /d1 +web\/app .* running/);
+  const { code, out } = await fleet.tryFleetctl(apply, web(2));
+  assertEquals(code, EXIT.blocked);
+  assertStringIncludes(out, "fleetdeployment/web failed on d1: app: no image for web");
+});
+
 test("a schedule applied with kubectl starts a run, which outlives it", async (server) => {
   await using fleet = await clusterFleet(server);
   await using tasks = tasksOf(fleet);
