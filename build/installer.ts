@@ -1,6 +1,7 @@
 /**
- * Assembles the `install.sh` of a release. In a checkout, the script sources its parts from `deploy/installer/`. A
- * release needs one file, because people download the script alone and may pipe it into a shell.
+ * Assembles the `install.sh` and `control-plane.sh` of a release. In a clone, these scripts source their parts from
+ * `deploy/installer/` and `deploy/control_plane/`. A release has one file for each: people download `install.sh` alone and
+ * may pipe it into a shell, and `install.sh` verifies `control-plane.sh` before it sources that file.
  *
  * @module
  */
@@ -8,13 +9,22 @@
 import { join } from "node:path";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 
-/** The lines of the top-level script that find the parts and source them. */
+/** The lines of a top-level script that find the parts and source them. */
 const LOADER_REGEXP = /^# BEGIN PARTS\b.*?^# END PARTS\n/ms;
 const SOURCE_LINE_REGEXP = /^\. "\$checkout\/(.+)"$/gm;
 
 /** The text of `install.sh`, with its parts in place of the lines that load them. */
-export async function assembleInstaller(): Promise<string> {
-  const script = await read("install.sh");
+export function assembleInstaller(): Promise<string> {
+  return assemble("install.sh");
+}
+
+/** The text of `control-plane.sh`, with its parts in place of the lines that load them. */
+export function assembleControlPlane(): Promise<string> {
+  return assemble("deploy/control-plane.sh");
+}
+
+async function assemble(scriptPath: string): Promise<string> {
+  const script = await read(scriptPath);
   const [loader = ""] = LOADER_REGEXP.exec(script) ?? [];
   const paths = Array.from(loader.matchAll(SOURCE_LINE_REGEXP), ([, path = ""]) => path);
   const parts = await Promise.all(paths.map(async (path) => `# ---- ${path} ----\n\n${await read(path)}`));
@@ -27,6 +37,13 @@ export async function writeInstaller(folder: string): Promise<void> {
   const path = join(folder, "install.sh");
   await Deno.writeTextFile(path, await assembleInstaller());
   await Deno.chmod(path, 0o755);
+}
+
+/** Writes the assembled `control-plane.sh` into a release folder. */
+export async function writeControlPlane(folder: string): Promise<void> {
+  const path = join(folder, "control-plane.sh");
+  await Deno.writeTextFile(path, await assembleControlPlane());
+  await Deno.chmod(path, 0o644);
 }
 
 function read(path: string): Promise<string> {

@@ -4,10 +4,9 @@ import { join } from "node:path";
 import { runProgram, tryProgram } from "../testing/run_program.ts";
 import { inTempDir } from "../testing/temp_files.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
-import { assembleInstaller, writeInstaller } from "./installer.ts";
+import { assembleControlPlane, assembleInstaller, writeInstaller } from "./installer.ts";
 
 const SCRIPT = join(REPOSITORY_ROOT, "install.sh");
-const PARTS = join(REPOSITORY_ROOT, "deploy", "installer");
 
 const REFUSED = {
   code: 1,
@@ -16,18 +15,22 @@ const REFUSED = {
     "use the install.sh of a release folder, which ./dev build makes\n",
 };
 
-Deno.test("assembleInstaller() includes every file of deploy/installer/ unchanged and once", async () => {
-  const script = await assembleInstaller();
-  for await (const { name } of Deno.readDir(PARTS)) {
-    const part = await Deno.readTextFile(join(PARTS, name));
-    assertEquals(script.split(part).length - 1, 1, name);
-  }
-  assertFalse(script.includes("$checkout"));
-});
+for (const [parts, assemble] of [["installer", assembleInstaller], ["control_plane", assembleControlPlane]] as const) {
+  Deno.test(`${assemble.name}() includes every file of deploy/${parts}/ unchanged and once`, async () => {
+    const script = await assemble();
+    const folder = join(REPOSITORY_ROOT, "deploy", parts);
+    for await (const { name } of Deno.readDir(folder)) {
+      const part = await Deno.readTextFile(join(folder, name));
+      assertEquals(script.split(part).length - 1, 1, name);
+    }
+    assertFalse(script.includes("$checkout"));
+  });
+}
 
-Deno.test("the assembled install.sh defines each function once, since a second definition would win silently", async () => {
-  const names: string[] = (await assembleInstaller()).match(/^\w+(?=\(\) )/gm) ?? [];
-  assertStringIncludes(names.join(" "), "uninstall");
+Deno.test("the assembled scripts define each function once, since a second definition would win silently", async () => {
+  const scripts = await assembleInstaller() + await assembleControlPlane();
+  const names: string[] = scripts.match(/^\w+(?=\(\) )/gm) ?? [];
+  assertStringIncludes(names.join(" "), "control_uninstall");
   assertEquals(names.filter((name, index) => names.indexOf(name) !== index), []);
 });
 

@@ -20,7 +20,7 @@ import { compileProgram, type Compiler, NoBaseRuntimeError } from "./compiled_fo
 import { CONTAINER_UNIT_FILES } from "./container_units.ts";
 import { buildDebianPackages } from "./debian_packages.ts";
 import { elfArchitecture } from "./elf_architecture.ts";
-import { writeInstaller } from "./installer.ts";
+import { writeControlPlane, writeInstaller } from "./installer.ts";
 import { LARGE_PAGES_MARK } from "./large_pages.ts";
 import { natsServerLicense, NOTICES_FILE, thirdPartyNotices } from "./notices.ts";
 import { type AgentArtifact, writeOciLayout } from "./oci_layout.ts";
@@ -288,11 +288,10 @@ async function copySupport(folder: string): Promise<void> {
     await Deno.copyFile(join(REPOSITORY_ROOT, "deploy", "containers", name), join(folder, "containers", name));
     await Deno.chmod(join(folder, "containers", name), 0o644);
   }
-  await Deno.copyFile(join(REPOSITORY_ROOT, "deploy", "control-plane.sh"), join(folder, "control-plane.sh"));
-  await Deno.chmod(join(folder, "control-plane.sh"), 0o644);
   await Deno.copyFile(join(REPOSITORY_ROOT, "deploy", "copy-docker-data.sh"), join(folder, "copy-docker-data.sh"));
   await Deno.chmod(join(folder, "copy-docker-data.sh"), 0o755);
   await writeInstaller(folder);
+  await writeControlPlane(folder);
 }
 
 /** Copies the manual into a release folder, with the examples and scripts that its commands use. */

@@ -37,6 +37,6 @@ Deno.test("the manual names the oldest patched versions, and the installer advis
     await read("docs/guides/nats.md"),
     `| security fixes | ${newer} or newer; in 2.14, ${older} or newer |`,
   );
-  const [, advised = "0.0.0"] = /^ADVISED_NATS=(.*)$/m.exec(await read("deploy/control-plane.sh")) ?? [];
+  const [, advised = "0.0.0"] = /^ADVISED_NATS=(.*)$/m.exec(await read("deploy/control_plane/constants.sh")) ?? [];
   assert(isPatched(advised), advised);
 });

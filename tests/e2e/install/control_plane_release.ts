@@ -5,6 +5,7 @@
  */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { createHash } from "node:crypto";
+import { writeControlPlane } from "../../../build/installer.ts";
 import { keptScript } from "../../../testing/builds/kept_script.ts";
 import { ownCache } from "../../../testing/builds/own_cache.ts";
 import { runProgram, shellQuote } from "../../../testing/run_program.ts";
@@ -12,7 +13,6 @@ import type { InstallSandbox } from "./install_sandbox.ts";
 
 const DEPLOY = new URL("../../../deploy/", import.meta.url);
 const FILES = [
-  "control-plane.sh",
   ...["nats", "operator", "callout", "dashboard", "backup"].map((name) => `systemd/fleet-${name}.service`),
   "systemd/fleet-backup.timer",
 ];
@@ -23,6 +23,7 @@ export async function controlPlaneRelease(world: InstallSandbox, natsVersion?: s
   await writePrinting(world, `${release}/bin/x86_64/fleet-operator`, "fleet-operator 1.0.0");
   await world.write(`${release}/bin/x86_64/fleetctl`, await realFleetctl(world));
   for (const name of FILES) await Deno.copyFile(new URL(name, DEPLOY), `${release}/${name}`);
+  await writeControlPlane(release);
   if (natsVersion !== undefined) {
     await writePrinting(world, `${release}/runtime/x86_64/nats-server`, `nats-server: v${natsVersion}`);
   }
