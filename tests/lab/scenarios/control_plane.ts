@@ -41,7 +41,7 @@ async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
     await machine.sh("update-ca-certificates");
     return machine;
   };
-  const [installation] = readPage(PRODUCTION_PAGE).split("## 3. ");
+  const [installation] = readPage(PRODUCTION_PAGE).split("## 4. ");
   const page = [installation, readPage("docs/guides/identity.md")].join("\n")
     .replaceAll("https://id.example.com", issuer.url).replaceAll("PROJECT_ID", issuer.projectId);
   return { boot, steps: new GuideSteps(page), issuer, token: addManagementApi(issuer) };

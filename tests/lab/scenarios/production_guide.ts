@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import type { BinaryForm } from "../../../contracts/core/formats.ts";
 import { buildEnvironment, labToolchain, offlineCompiler } from "../../../testing/builds/lab_toolchain.ts";
@@ -48,7 +48,6 @@ async function bootMachines(lab: LabFleet, stack: AsyncDisposableStack, builds: 
   const device = await boot(
     await LabDevice.create({ system, binds, neighbour: { of: server, address: "192.0.2.11" } }),
   );
-  await server.sh("apt-get update");
   await device.sh(`dpkg --remove ${PODMAN_PACKAGES.join(" ")}`);
 
   const registry = stack.use(new ImageRegistry(GATEWAY));
@@ -97,8 +96,12 @@ async function followGuide(lab: LabFleet, form: BinaryForm): Promise<void> {
   await Deno.mkdir(builds);
   const page = readPage(PRODUCTION_PAGE).replace("the compiled build", `the ${form} build`);
   const steps = new GuideSteps(page, { sharesNetwork: false });
-  const commandCount = steps.left.flatMap(({ commands }) => commands.trim().split("\n").slice(1)).length;
-  assertEquals(commandCount, 7 + 4, "seven commands lead to the container, and four more to the agent release");
+  const commandCounts = steps.left.map(({ commands }) => commands.trim().split("\n").length - 1);
+  assertEquals(
+    commandCounts,
+    [1, 1, 1, 1, 1, 1, 3],
+    "four commands lead to the container, one to its log, and four to a release",
+  );
   const next = (where: string, deviceId = EXAMPLE_DEVICE_ID) => {
     const { commands, shown } = steps.next(where);
     return { commands: commands.replace(EXAMPLE_DEVICE_ID, deviceId), shown: shown.replaceAll(EXAMPLE_VALUES, "…") };
@@ -119,12 +122,13 @@ async function followGuide(lab: LabFleet, form: BinaryForm): Promise<void> {
   for (const example of examplesOf(page)) {
     if (example.kind === "file") await server.write(`/root/${example.name}`, example.text);
   }
-  await shows(server, "fleetctl get devices", /Online.* edge /);
-  await follow(server, next("server"));
+  assertMatch(await follow(server, next("server")), /hello\/app .* running .*\s*$/);
   const deviceId = (await type(server, "fleetctl get devices -o name")).replace("device/", "");
   await follow(server, next("server", deviceId));
 
   await build("next");
+  // The page names this command for a server whose package lists are missing.
+  await server.sh("apt-get update");
   await server.sh(`mkdir -p /srv/harmony-fleet; cp -R /mnt/builds/next /srv/harmony-fleet/${NEXT_VERSION}`);
   await follow(server, next("server"));
   assertEquals(steps.left, []);
