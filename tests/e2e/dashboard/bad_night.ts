@@ -23,6 +23,8 @@ import { runSpec, taskRun } from "../../../testing/samples/task_samples.ts";
 type Stored = [bucket: BucketName, key: string, bytes: Uint8Array, minutes: number];
 
 const DAY = 1_440;
+/** A resource that has had an earlier version can be undone. */
+const UNDOABLE = { generation: 2 };
 const uuid = (number: number) => `00000000-0000-4000-8000-${String(number).padStart(12, "0")}`;
 const idOf = (index: number) => `till-${String(index).padStart(5, "0")}`;
 const json = (value: unknown) => new TextEncoder().encode(JSON.stringify(value));
@@ -40,7 +42,12 @@ export class BadNight {
   }
 
   *[Symbol.iterator](): Generator<Stored> {
-    for (const part of [this.#release(), this.#run(), this.#deployment(), this.#history()]) yield* part;
+    for (const part of [this.#release(), this.#run(4), this.#deployment(), this.#history()]) yield* part;
+  }
+
+  /** The same fleet on a calmer night, for the README's picture: a broken application has stopped at its canary. */
+  *calmerNight(): Generator<Stored> {
+    for (const part of [this.#healthyDevices(), this.#stoppedAtCanary(), this.#run(0), this.#history()]) yield* part;
   }
 
   #ago(minutes: number): string {
@@ -53,10 +60,8 @@ export class BadNight {
     uid: string,
     spec: ResourceOf[K]["spec"],
     status: ResourceOf[K]["status"],
-    labels = {},
+    { labels = {}, generation = 1 } = {},
   ): Stored {
-    // The release has had an earlier version, so it can be undone.
-    const generation = kind === "AgentRelease" ? 2 : 1;
     const metadata = { name, labels, uid, generation, creationTimestamp: this.#ago(160) };
     return [BUCKETS.resources, resourceKey(kind, name), encodeDocument({ kind, metadata, spec, status }), 0];
   }
@@ -97,8 +102,7 @@ export class BadNight {
         ...site === "old-harbour" && { liveness: "Stale", livenessSince: this.#ago(15 + 0.7 * index / this.#size) },
       });
       yield this.#resource("Device", idOf(index), uuid(1_000 + index), { groups: ["edge"] }, status, {
-        site,
-        "device-id": idOf(index),
+        labels: { site, "device-id": idOf(index) },
       });
     }
     const times = { startedAt: this.#ago(160), openedAt: this.#ago(98) };
@@ -115,7 +119,7 @@ export class BadNight {
     const conditions = [{ ...held, lastTransitionTime: this.#ago(44) }];
     const { spec } = release({ name: "edge-agent", version: "2.4.0", soakSeconds: 3_600, maxInFlight: 100 });
     const status = sampleReleaseStatus({ ...counts, rollout, conditions });
-    yield this.#resource("AgentRelease", "edge-agent", uuid(1), spec, status);
+    yield this.#resource("AgentRelease", "edge-agent", uuid(1), spec, status, UNDOABLE);
     const { key, record } = goodRollout("AgentRelease", "edge-agent", uuid(1));
     yield [BUCKETS.taskHistory, key, json({ ...record, startedAt: this.#ago(30 * DAY) }), 0];
     const transitions = ["preparing", "stopping", "starting", "complete"].map((phase, step) => ({
@@ -131,7 +135,50 @@ export class BadNight {
     ];
   }
 
-  *#run(): Generator<Stored> {
+  *#healthyDevices(): Generator<Stored> {
+    for (let index = 0; index < this.#size; index++) {
+      const status = sampleDeviceStatus({
+        agentVersion: "2.3.1",
+        desiredRelease: "edge-agent",
+        desiredReason: "UpToDate",
+        systemUpgradedAt: this.#ago(2 * DAY),
+      });
+      const labels = { site: `station-${index % 36 + 1}`, "device-id": idOf(index) };
+      yield this.#resource("Device", idOf(index), uuid(1_000 + index), { groups: ["edge"] }, status, { labels });
+    }
+    const { spec } = release({ name: "edge-agent", version: "2.3.1" });
+    const status = sampleReleaseStatus({ targets: this.#size, current: this.#size });
+    yield this.#resource("AgentRelease", "edge-agent", uuid(1), spec, status);
+  }
+
+  /** The new container exited on the canary, which runs the previous one again. No other device has got the change. */
+  *#stoppedAtCanary(): Generator<Stored> {
+    const [canary, at] = [idOf(1), this.#ago(12)];
+    const [image, nextImage] = ["registry.example/stations/tickets:3.1", "registry.example/stations/tickets:3.2"];
+    const podmanV0 = { containers: [{ name: "app", image: nextImage }] };
+    const entry = { schema: 1, deploymentId: uuid(5), name: "tickets", ...UNDOABLE };
+    const error = "app: rolled back to the previous container: exited with code 1 right after starting";
+    const failure = { phase: "failed", reason: "ContainerFailed", error, serving: "restored", healthy: true };
+    const containers = [{ name: "app", state: "failed", image, nextImage }];
+    const report = { ...entry, ...failure, deviceId: canary, containers, since: at, updatedAt: at };
+    yield [BUCKETS.desiredState, `${canary}.${uuid(5)}`, json({ ...entry, podmanV0 }), 13];
+    yield [BUCKETS.deploymentStatus, `${canary}.${uuid(5)}`, json(report), 12];
+
+    const message = `canary ${canary} failed: ${error}`;
+    const hold = { id: "CanaryFailed-1", reason: "CanaryFailed", device: canary, message } as const;
+    const canaries = { rule: "CanariesFirst", canaries: 1, canariesPassed: 0 } as const;
+    const rollout = { identity: digest("b"), ...canaries, startedAt: this.#ago(13), hold };
+    const held = { type: "Held", status: "True", reason: hold.reason, message, lastTransitionTime: at } as const;
+    const counts = { targets: this.#size, ready: 0, failed: 1, pending: this.#size - 1, waiting: this.#size - 1 };
+    const status = { ...counts, observedGeneration: 2, lastError: `${canary}: ${error}`, rollout, conditions: [held] };
+    const { spec } = deployment({ name: entry.name, podmanV0 });
+    yield this.#resource("FleetDeployment", entry.name, uuid(5), spec, status, UNDOABLE);
+    const { key, record } = goodRollout("FleetDeployment", entry.name, uuid(5));
+    yield [BUCKETS.taskHistory, key, json({ ...record, startedAt: this.#ago(9 * DAY) }), 0];
+  }
+
+  /** @param failed How many of the 210 devices that have finished have failed, up to 4 */
+  *#run(failed: number): Generator<Stored> {
     const runId = uuid(2);
     const run = taskRun({ name: "os-north", uid: runId, spec: { deadlineSeconds: 17_400 } });
     const ids = Array.from({ length: 300 }, (_, index) => idOf(index));
@@ -148,7 +195,7 @@ export class BadNight {
     yield [BUCKETS.taskPlan, runKey(runId), json(manifest), 0];
     for (const [index, deviceId] of ids.slice(0, 210).entries()) {
       const attempt = { attemptId: runId, runId, deviceId };
-      const status = index % 50 === 30
+      const status = index % 50 === 30 && index < 50 * failed
         ? systemStatus(attempt, "failed", { reason: "DiskFull", error: `/boot has 12 MiB free${this.#taint}` })
         : systemStatus(attempt, "succeeded", { firstHeartbeat: FIRST_HEARTBEAT });
       yield [
@@ -158,7 +205,7 @@ export class BadNight {
         85 - 85 * (index / 210) ** 1.5,
       ];
     }
-    const counts = { targets: 300, canaries: 1, released: 300, succeeded: 206, failed: 4, incapable: 0 };
+    const counts = { targets: 300, canaries: 1, released: 300, succeeded: 210 - failed, failed, incapable: 0 };
     yield this.#resource("TaskRun", "os-north", runId, run.spec, {
       phase: "Running",
       reason: "AllReleased",

@@ -20,7 +20,7 @@ let usedDemo: SharedDemo | undefined;
 
 /** Declares the tests of one part of the pages. */
 export function testMarkedPages(part: (typeof PARTS)[number]): void {
-  const pages = globSync("docs/**/*.md", { cwd: REPOSITORY_ROOT }).sort()
+  const pages = [...globSync("docs/**/*.md", { cwd: REPOSITORY_ROOT }).sort(), "README.md"]
     .map((path) => ({ path, text: Deno.readTextFileSync(join(REPOSITORY_ROOT, path)) }))
     .filter(({ text }) => /^<!-- tested:/m.test(text));
   Deno.test.afterAll(stopDemo);
