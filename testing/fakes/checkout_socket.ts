@@ -8,6 +8,7 @@
  */
 import { Buffer } from "node:buffer";
 import { existsSync } from "node:fs";
+import { SUCCESS_EXIT_CODE } from "../../agent/podman/api/file_editor.ts";
 import { EXECUTE_SCRIPT, OWNER_SCRIPT, SURVEY_SCRIPT } from "../../agent/podman/checkout/scripts.ts";
 import type { Found, Location, Operation } from "../../agent/podman/checkout/storage.ts";
 import { engineError } from "../../agent/podman/engine_error.ts";
@@ -20,6 +21,7 @@ const OWNER_PROBE = "fleet-volume-owner";
 /** The parts of a temporary container's create request that matter here. */
 interface Helper {
   readonly name: string;
+  readonly entrypoint?: readonly string[];
   readonly command?: readonly string[];
   readonly user?: string;
   readonly secrets?: readonly { readonly Source: string; readonly Target: string }[];
@@ -58,7 +60,9 @@ export class CheckoutSocket {
     if (helper === undefined) return undefined;
     if (request.method === "DELETE") this.#helpers.delete(name);
     if (action === "start") await this.#run(helper);
-    return action === "wait" ? new Response("0") : new Response(null, { status: 204 });
+    if (action !== "wait") return new Response(null, { status: 204 });
+    // Agents before 0.5.0 run their scripts without an entrypoint.
+    return new Response(helper.entrypoint === undefined ? "0" : `${SUCCESS_EXIT_CODE}`);
   }
 
   #dataOf(volume: string): string {

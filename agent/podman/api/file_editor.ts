@@ -18,6 +18,16 @@ const EDITOR = "fleet-volume-editor";
 const PROGRAM_FOLDERS = ["/usr", "/bin", "/lib", "/lib64"];
 /** The code with which a script reports a full disk. It is Linux's number for that error. */
 export const DISK_FULL_EXIT_CODE = 28;
+/**
+ * The code with which the container reports that its script has succeeded. No script may exit with this code itself.
+ * It is not 0, because Podman 5 reports 0 for any container if its database has no room for the real code.
+ */
+export const SUCCESS_EXIT_CODE = 100;
+/**
+ * The shell code that runs a script, and reports a success both with its exit code and by creating the file `$0`. The
+ * file stays empty, so that it needs no block of a full disk.
+ */
+const RUNNER = `"$@" || exit; true >"$0"; exit ${SUCCESS_EXIT_CODE}`;
 
 export interface FileEdit {
   readonly script: string;
@@ -63,13 +73,19 @@ export class FileEditor {
     return this.#container.use(what, async (path) => {
       const root = await post("/libpod/volumes/create", 201, { Name: name });
       const { Mountpoint } = decodeAnswer(what, object({ Mountpoint: anyString }), root);
-      await post("/libpod/containers/create", 201, this.#spec(Mountpoint, edit));
+      // The name is new each time, because a power cut can leave the files of an earlier root behind.
+      const successFile = `/succeeded-${crypto.randomUUID()}`;
+      await post("/libpod/containers/create", 201, this.#spec(Mountpoint, successFile, edit));
       await post(`${path}/start`, 204);
       // Only the wait is abandoned. Podman would carry out any other request after the container's removal.
       const wait = { what, method: "POST", path: `${path}/wait`, ...limit } as const;
       const code = (await this.#api.expect(wait, [200], edit.signal)).body.trim();
+      if (code === `${SUCCESS_EXIT_CODE}`) return;
       if (code === `${DISK_FULL_EXIT_CODE}`) throw new DiskFullError(`Cannot ${what}: no space left on device`);
       if (code !== "0") throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: ${name} exited with code ${code}`);
+      // The container never exits with 0, so Podman has lost the real code, and only the file can prove a success.
+      if (existsSync(this.#machineRoot + Mountpoint + successFile)) return;
+      throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: Podman has lost the result; the disk may be full`);
     });
   }
 
@@ -78,7 +94,7 @@ export class FileEditor {
     return this.#container.use(what, () => Promise.resolve());
   }
 
-  #spec(rootfs: string, edit: FileEdit): Record<string, unknown> {
+  #spec(rootfs: string, successFile: string, edit: FileEdit): Record<string, unknown> {
     const { args = [], exchange, file, script, settings, volumes = [] } = edit;
     const mounts = PROGRAM_FOLDERS.filter((folder) => existsSync(this.#machineRoot + folder))
       .map((source) => ({ type: "bind", source, destination: source, options: ["rbind", "ro"] }));
@@ -88,6 +104,7 @@ export class FileEditor {
     return {
       name: this.#name,
       rootfs,
+      entrypoint: ["/bin/sh", "-c", RUNNER, successFile],
       command: ["/bin/sh", "-c", script, "sh", ...args],
       env: { PATH: "/usr/bin:/bin:/usr/sbin" },
       httpproxy: false,

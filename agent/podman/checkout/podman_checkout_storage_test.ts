@@ -1,6 +1,6 @@
 import { assert } from "@std/assert";
 import { tempFolder } from "../../../testing/temp_files.ts";
-import { FileEditor } from "../api/file_editor.ts";
+import { FileEditor, SUCCESS_EXIT_CODE } from "../api/file_editor.ts";
 import type { PodmanApi } from "../api/podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS, type PodmanRequest } from "../api/podman_http.ts";
 import { ContainerFiles } from "../containers/container_files.ts";
@@ -13,7 +13,8 @@ Deno.test("a checkout waits minutes for its script", async () => {
   let waitMs = 0;
   const ask = ({ path, timeoutMs = PODMAN_REQUEST_TIMEOUT_MS }: PodmanRequest) => {
     if (path.endsWith("/wait")) waitMs = timeoutMs;
-    return Promise.resolve({ status: 200, body: path.endsWith("/wait") ? "0" : '{"Mountpoint": "/volumes/a/_data"}' });
+    const body = path.endsWith("/wait") ? `${SUCCESS_EXIT_CODE}` : '{"Mountpoint": "/volumes/a/_data"}';
+    return Promise.resolve({ status: 200, body });
   };
   const api = { ask, expect: ask } as unknown as PodmanApi;
   const files = new ContainerFiles(new PodmanSecrets(api, () => Promise.resolve()));

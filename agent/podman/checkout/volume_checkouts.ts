@@ -78,12 +78,7 @@ export class VolumeCheckouts implements Checkouts {
     const imageOwner = needsImageOwner(record, goal) ? await this.#storage.imageOwner(goal) : undefined;
     const now = new Date(this.#clock.nowMs()).toISOString();
     await this.#storage.execute(source, planCheckout(record, goal, { survey, imageOwner, now }));
-    if (isReached(await this.#read(source), goal)) return;
-    // Podman 5 reports the exit code 0 for a failed script if its database has no room for the real one.
-    throw engineError(
-      "E_ENGINE_REFUSED",
-      `Cannot check out ${source}: the files were not written; the disk may be full`,
-    );
+    await this.#read(source);
   }
 
   /** Refuses the checkout while a container of another deployment has its own checkout of the volume. */

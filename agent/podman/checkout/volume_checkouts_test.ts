@@ -471,11 +471,3 @@ Deno.test("a checkout that takes minutes keeps reporting progress, and stops whe
   await clock.advance(180_000);
   assertEquals(reports, 19);
 });
-
-Deno.test("a checkout fails if its script has done nothing, although the engine reports no error", async () => {
-  const storage = new FakeCheckoutStorage();
-  const checkouts = new VolumeCheckouts(storage, new FakeClock());
-  await checkouts.apply(releaseOf({ code: "1" }));
-  storage.execute = () => Promise.resolve();
-  await assertRejects(() => checkouts.apply(releaseOf({ code: "2" })), Error, "the files were not written");
-});

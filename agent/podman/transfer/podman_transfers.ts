@@ -224,13 +224,8 @@ export class PodmanTransfers implements VolumeTransfers {
     const exchange = this.#exchange;
     await exchange.create();
     const edit = { script: SCRIPT, args, file: posix.join(this.#ownFolder, "../.."), exchange: exchange.path };
-    await exchange.take("done");
     try {
       await this.#container.run(WHAT, { ...edit, timeoutMs: SCRIPT_MAX_MS, ...more });
-      // Podman 5 reports the exit code 0 if it cannot store the real one, so only the script's own file proves a success.
-      if (await exchange.take("done") === undefined) {
-        throw engineError("E_ENGINE_REFUSED", "Podman has lost the result of a step; the disk may be full");
-      }
     } catch (error) {
       const cause = isFleetError(error, "E_ENGINE_REFUSED") && await exchange.take("error");
       throw cause ? engineError("E_ENGINE_REFUSED", cause.replaceAll("/file/", "")) : error;

@@ -183,7 +183,7 @@ output=$({
 } | grep -av -e '^$' -e '^tar: Removing leading' | sed -n '/No space left\|quota exceeded\|Wrote only/ { s/.*/full/; h; d; }; 1h; $ { x; G; p; }')
 code=$(printf '%s\n' "$output" | tail -n 1)
 problem=$(printf '%s\n' "$output" | head -n 1)
-[ "$code" != 0 ] || exec touch /exchange/done
+[ "$code" != 0 ] || exit 0
 [ "$problem" != full ] || exit 28
 printf %s "$problem" >/exchange/error
 exit 1

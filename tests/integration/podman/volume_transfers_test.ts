@@ -66,7 +66,7 @@ type RealWorld = ReturnType<typeof realWorld>;
 /** Runs the script's swap, but ends it before its `mv` number `fatal`. Returns whether it got that far. */
 async function interruptedSwap({ volumes }: RealWorld, fatal: number): Promise<boolean> {
   const mv = `mv() { moves=$((\${moves:-0} + 1)); [ $moves != ${fatal} ] || exit 1; command mv "$@"; }; sync() { :; }`;
-  const script = scriptSource.replaceAll("/file", volumes).replaceAll(/\/exchange\/(done|error)/g, "/dev/null");
+  const script = scriptSource.replaceAll("/file", volumes).replaceAll("/exchange/error", "/dev/null");
   const { success } = await new Deno.Command("sh", { args: ["-c", `${mv}\n${script}`, "sh", "swap"] }).output();
   return !success;
 }
