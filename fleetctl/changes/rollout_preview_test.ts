@@ -14,6 +14,7 @@ import {
   sampleReleaseStatus,
 } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";
 import { deployment, deviceWith, release } from "../../testing/samples/operator_samples.ts";
 
 /** Twelve devices, d10 to d21. */
@@ -113,6 +114,19 @@ Deno.test("retry says what its preview says, and that a hold or a pause stays", 
   assertStringIncludes((await said()).join(), "nothing will start: it is held, because every canary is offline");
   await runLine(fleet, "release pause r");
   assertEquals(await said(), ["nothing will start: it is paused until you run: fleetctl release resume r"]);
+});
+
+Deno.test("retry says that it clears the crashes of devices that have recovered", async () => {
+  const said = async (crashes: { dying?: number }) => {
+    const fleet = await MemoryFleet.open();
+    await fleet.device("d1", ["edge"], sampleDeviceStatus());
+    const { hold: _hold, ...rollout } = heldRollout("DevicesRestarting");
+    const counts = { targets: 1, ready: 1, failed: 0, pending: 0, observedGeneration: 1 };
+    await fleet.deployment("web", {}, { ...counts, rollout: { ...rollout, ...crashes } });
+    return (await runLine(fleet, "deployment retry web")).err.split("\n")[0];
+  };
+  assertEquals(await said({ dying: 1 }), "fleetctl: the waves start over, and earlier crashes no longer count");
+  assertEquals(await said({}), "fleetctl: it has not failed on any device, so there is nothing to retry");
 });
 
 Deno.test("apply says why nothing will start", async () => {

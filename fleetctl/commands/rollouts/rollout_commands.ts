@@ -216,6 +216,8 @@ function retrySummary(resource: StagedResource, { hold }: RolloutStart): string 
   // secret.
   const { failed, waiting } = targetCounts(resource);
   if (failed + waiting > 0) return "the waves start over, and each failed device tries again in its wave";
+  // A crash counts against the rollout even after the device has recovered, so no device need be failing now.
+  if (resource.status?.rollout?.dying) return "the waves start over, and earlier crashes no longer count";
   return "it has not failed on any device, so there is nothing to retry";
 }
 
