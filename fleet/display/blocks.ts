@@ -84,11 +84,14 @@ export interface Advice {
   readonly problem: string;
   /** What to do, in order. */
   readonly steps: readonly Step[];
+  /** Advice on the same problem under other codes. People do not see it, but scripts still find those codes. */
+  readonly duplicates?: readonly Advice[];
 }
 
-/** Converts advice for JSON or YAML output. Each step becomes one string. */
-export function adviceDocument({ code, problem, steps }: Advice) {
-  return { code, problem, steps: steps.map(stepText) };
+/** Converts advice, with its duplicates, for JSON or YAML output. Each step becomes one string. */
+export function adviceDocuments(advice: readonly Advice[]) {
+  const all = advice.flatMap((one) => [...one.duplicates ?? [], one]);
+  return all.map(({ code, problem, steps }) => ({ code, problem, steps: steps.map(stepText) }));
 }
 
 export function toned(text: string | undefined, tone: Tone | undefined): Cell | undefined {

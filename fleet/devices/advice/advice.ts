@@ -56,7 +56,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
   }
   const diagnosis = diagnose(details, status);
   const absence = expectedAbsenceAdvice(status, details);
-  if (absence !== undefined) diagnosis.set("DevicesSilent", [absence]);
+  if (absence !== undefined) diagnosis.set("DevicesSilent", absence);
   const adviceOn = (table: ProblemTable) => Object.keys(table).flatMap((code) => diagnosis.get(code) ?? []);
   const failedDeployments = workloadAdvice(details);
   return [

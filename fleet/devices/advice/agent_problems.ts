@@ -4,7 +4,7 @@
  * @module
  */
 import { managedPaths } from "../../../contracts/core/managed_paths.ts";
-import { isBlockedBy } from "../../../contracts/devices/device_blockers.ts";
+import { blockedMessage, isBlockedBy } from "../../../contracts/devices/device_blockers.ts";
 import type { ReadinessStep } from "../../../contracts/devices/readiness.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { age, joined, withCause, withDetail } from "../../display/format.ts";
@@ -121,7 +121,8 @@ export const AGENT_PROBLEMS = {
     adviceCode: "UpdaterUnavailable",
     advise: (device) => {
       if (device.status.step === "updater") return startupRemedy(device);
-      return { problem: "The agent cannot reach its updater", steps: CHECK_UPDATER };
+      const cause = blockedMessage(device.status.blocked ?? "", "updater");
+      return { problem: withCause("The agent cannot reach its updater", cause), steps: CHECK_UPDATER };
     },
   },
   AgentsRestarting: {

@@ -9,11 +9,11 @@ import { DISK_NEARLY_FULL_PERCENT, type DiskPart, type DiskUse } from "../../../
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../../lib/bus/transport/clear_login.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { age, byteSize, withCause } from "../../display/format.ts";
-import { commandStep, logsAction, type Step } from "../../display/suggestions.ts";
+import { commandStep, logsAction, type Step, stepText } from "../../display/suggestions.ts";
 import { reportedValue } from "../../ports/fleet_access.ts";
 import { DAMAGE_SHOWN_MS } from "../damage.ts";
 import { clockSkewText, largestFirst } from "../health/machine_health.ts";
-import type { AffectedDevice, OneOrMore, ProblemTable, Remedy } from "./problem_record.ts";
+import type { AffectedDevice, ProblemTable, Remedy } from "./problem_record.ts";
 import { isClockWrong } from "../vitals.ts";
 
 export const CHECK_CLOCK = "check time synchronization on the device: timedatectl status";
@@ -53,7 +53,7 @@ export const HOST_PROBLEMS = {
   DisksFull: {
     finding: { what: "A disk is full on", next: "Upgrades and image pulls wait or fail until there is space" },
     adviceCode: "DiskFull",
-    advise: fullDiskRemedies,
+    advise: fullDiskRemedy,
   },
   DisksNearlyFull: {
     finding: {
@@ -114,22 +114,25 @@ function wrongClockText({ detail, heartbeat }: AffectedDevice): string {
   return `The device's clock is ${clockSkewText(vitals.clockSkewMs ?? 0)}`;
 }
 
-/** Gives one remedy for each full mount point. */
-function fullDiskRemedies({ detail, heartbeat, name, status }: AffectedDevice): OneOrMore<Remedy> {
-  const [first, ...others] = (status.fullDisks ?? []).map((mount): Remedy => ({
-    problem: fullDiskText(mount, reportedValue(heartbeat)?.vitals.freeBytes[mount]),
-    steps: [freeSpaceStep(name, status.diskUse, mount)],
-  }));
-  if (first !== undefined) return [first, ...others];
+/** Gives one remedy for all full mount points. The agent reports `/usr` and `/var` even if they are on the same disk. */
+function fullDiskRemedy({ detail, heartbeat, name, status: { diskUse, fullDisks = [] } }: AffectedDevice): Remedy {
+  const steps = fullDisks.map((mount) => freeSpaceStep(name, diskUse, mount));
+  const [first, ...others] = new Map(steps.map((step) => [stepText(step), step])).values();
   // An upgrade needs more than the reserve, so the device can defer it for lack of space although no disk is full.
-  return [{ problem: withCause("A disk has too little space", detail), steps: [freeSpaceStep(name, status.diskUse)] }];
+  if (first === undefined) {
+    return { problem: withCause("A disk has too little space", detail), steps: [freeSpaceStep(name, diskUse)] };
+  }
+  return { problem: fullDiskText(fullDisks, reportedValue(heartbeat)?.vitals.freeBytes), steps: [first, ...others] };
 }
 
-function fullDiskText(mount: string, freeBytes = Infinity): string {
+function fullDiskText(mounts: readonly string[], freeBytes: Readonly<Record<string, number>> = {}): string {
+  const names = mounts.join(" and ");
   const reserve = `the ${byteSize(INSTALL_RESERVE_BYTES)} reserve`;
+  const mostBytes = Math.max(...mounts.map((mount) => freeBytes[mount] ?? Infinity));
   // The heartbeat can be missing, or be newer than the status that calls the disk full.
-  if (freeBytes >= INSTALL_RESERVE_BYTES) return `${mount} had less free space than ${reserve}`;
-  return `${mount} has ${byteSize(freeBytes)} free, below ${reserve}`;
+  if (mostBytes >= INSTALL_RESERVE_BYTES) return `${names} had less free space than ${reserve}`;
+  const have = mounts.length === 1 ? "has" : "have at most";
+  return `${names} ${have} ${byteSize(mostBytes)} free, below ${reserve}`;
 }
 
 function mainCause(use: DiskUse | undefined): string {

@@ -20,7 +20,7 @@ export interface ProblemRecord {
   /** The problem's code in `fleetctl describe device`. Users' scripts depend on its spelling. */
   readonly adviceCode: string;
   /** What `fleetctl describe device` says about one device with the problem. */
-  readonly advise: (device: AffectedDevice) => Remedy | OneOrMore<Remedy>;
+  readonly advise: (device: AffectedDevice) => Remedy;
 }
 
 export interface FindingText {
@@ -55,7 +55,7 @@ export interface Remedy {
   readonly steps: Steps;
 }
 
-export type OneOrMore<Item> = readonly [Item, ...Item[]] | readonly [...Item[], Item];
+type OneOrMore<Item> = readonly [Item, ...Item[]] | readonly [...Item[], Item];
 
 /** What to do, in order. There is at least one step, because `fleetctl status` sends people here to find one. */
 export type Steps = OneOrMore<Step>;

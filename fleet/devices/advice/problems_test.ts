@@ -3,7 +3,7 @@ import { BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { DEFER_REASONS } from "../../../contracts/devices/device_blockers.ts";
 import type { Device, DeviceStatus } from "../../../contracts/membership/device_resource.ts";
-import { ago, MemoryFleet, sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { conditionSince, MINUTE_MS } from "../../../testing/fleetctl/troubled_fleet.ts";
 import { deploymentFailed } from "../../../testing/samples/deployment_documents.ts";
@@ -122,8 +122,46 @@ Deno.test("describe also advises on the symptoms and the old warnings that statu
   const status: Sample["status"] = { liveness: "Stale", step: "podman", fullDisks: ["/usr", "/var"], tooHot: true };
   assertEquals(await codesOf(await fleetWith({ status })), {
     findings: ["DevicesSilent"],
-    advice: ["Stale", "NotReady", "DiskFull", "DiskFull", "TooHot"],
+    advice: ["Stale", "NotReady", "DiskFull", "TooHot"],
   });
+});
+
+/** The lines with which `describe device` begins each piece of advice. */
+async function shownProblems(fleet: MemoryFleet): Promise<string[]> {
+  const { out } = await runLine(fleet, "describe device till");
+  const [, advice = ""] = out.split("What to do next:\n");
+  return advice.match(/(?<=^ {2})\w.*/gm) ?? [];
+}
+
+Deno.test("describe shows a stopped updater once, and gives scripts both of its codes", async () => {
+  for (const blockedBy of [["updater"], undefined]) {
+    const fleet = await fleetWith({ status: { updaterVersion: undefined, blocked: "updater: no socket", blockedBy } });
+    assertEquals(await shownProblems(fleet), ["UpdaterUnavailable: The agent cannot reach its updater: no socket"]);
+    assertEquals((await codesOf(fleet)).advice, ["Blocked", "UpdaterUnavailable"]);
+  }
+});
+
+Deno.test("describe still shows what else blocks an agent whose updater has stopped", async () => {
+  const blocked = "podman: no answer; updater: no socket";
+  for (const blockedBy of [["podman", "updater"], undefined]) {
+    const fleet = await fleetWith({ status: { updaterVersion: undefined, blocked, blockedBy } });
+    assertStringIncludes((await shownProblems(fleet)).join(), "podman: no answer");
+  }
+});
+
+Deno.test("describe shows a full disk once, although the agent reports two of its folders", async () => {
+  const fleet = await fleetWith({
+    status: { fullDisks: ["/usr", "/var"], diskUse: { mount: "/var", images: 900, other: 0 } },
+  });
+  assertEquals(await shownProblems(fleet), ["DiskFull: /usr and /var had less free space than the 64.0 MiB reserve"]);
+  const vitals = { freeBytes: { "/usr": 1_024, "/var": 0 } };
+  await fleet.report(BUCKETS.deviceHeartbeat, "till", sampleHeartbeat("till", { vitals }), 0);
+  const { advice } = JSON.parse((await runLine(fleet, "describe device till -o json")).out);
+  assertEquals(advice, [{
+    code: "DiskFull",
+    problem: "/usr and /var have at most 1.0 KiB free, below the 64.0 MiB reserve",
+    steps: ["use smaller images, or images that share their layers"],
+  }]);
 });
 
 Deno.test("status and describe agree that an upgrade has not stalled up to the limit", async () => {

@@ -20,7 +20,7 @@ import { kindArgument, type NamedResources, namedTargetOf, outputOption, type Ou
 import { idOfHost } from "../device_lookup.ts";
 import { reportNotFound, tableLayout } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { adviceDocument } from "../../../fleet/display/blocks.ts";
+import { adviceDocuments } from "../../../fleet/display/blocks.ts";
 
 const HELP = `
 Examples:
@@ -67,7 +67,7 @@ export async function describeCommand(
     }
     for (const text of description.notes ?? []) await note(terminal, text);
     if (output !== "table" && output !== "wide") {
-      documents.push({ ...description.data, advice: description.advice.map(adviceDocument) });
+      documents.push({ ...description.data, advice: adviceDocuments(description.advice) });
     } else {
       await terminal.out((index === 0 ? "" : "\n\n") + renderDescription(description, tableLayout(output, terminal)));
     }

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import type { RetainedDevices } from "../../../contracts/deployments/removal.ts";
 import { resourceIdentity } from "../../../contracts/resources/resource_identity.ts";
 import { counted } from "../../../fleet/display/format.ts";
-import { adviceDocument } from "../../../fleet/display/blocks.ts";
+import { adviceDocuments } from "../../../fleet/display/blocks.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { offlineTargetsText, progressOf, STAGED, targetCounts } from "../../../fleet/kinds/staged.ts";
 import { pendingRemoval, removalId } from "../../../fleet/deployments/removal.ts";
@@ -229,7 +229,7 @@ async function statusCommand(
   const resource = await fleet.store.get(kind, name);
   if (resource === null) return await reportNotFound(kind, name, context);
   const { description, progress } = await progressOf(resource, fleet);
-  const document = { ...description.data, advice: description.advice.map(adviceDocument) };
+  const document = { ...description.data, advice: adviceDocuments(description.advice) };
   if (output === "table") await terminal.out(renderDescription(description, terminal));
   else await terminal.out(output === "json" ? printableJson(document) : yamlStream([document]));
   const left = offlineTargetsText(resource);
