@@ -342,6 +342,11 @@ export class StepFailure extends Error {
   }
 }
 
+/** Whether an error is a failure that a step can meet on a device, as opposed to a bug. */
+export function isExpectedFailure(error: unknown): boolean {
+  return isFleetError(error) || error instanceof StepFailure;
+}
+
 /** Runs a step for one container. If it throws a {@link StepFailure}, adds the container's `key` to the error. */
 export async function runForSlot<T>(key: string, step: () => Promise<T>): Promise<T> {
   try {

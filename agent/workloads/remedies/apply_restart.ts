@@ -4,7 +4,7 @@
  * @module
  */
 import { defined } from "../../../contracts/core/defined.ts";
-import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
 import { RESTART_SCHEMA, type RestartAnswer } from "../../../contracts/history/restart.ts";
 import { rehearse, removeStopped } from "../act/apply_change.ts";
@@ -13,9 +13,9 @@ import {
   callEngine,
   createContainer,
   isDiskFull,
+  isExpectedFailure,
   largeLayerBytes,
   startContainer,
-  StepFailure,
 } from "../act/apply_steps.ts";
 import type { AnnounceStop } from "../act/planned_stops.ts";
 import { podmanName } from "../container_labels.ts";
@@ -47,7 +47,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
     try {
       await step();
     } catch (error) {
-      if (!isFleetError(error) && !(error instanceof StepFailure)) throw error;
+      if (!isExpectedFailure(error)) throw error;
       problems.set(one.name, `${one.name}: ${errorText(error)}`);
     }
     options.onProgress();

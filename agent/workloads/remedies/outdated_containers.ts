@@ -17,7 +17,7 @@ import type { Logger } from "../../../lib/log.ts";
 import { namesTakenPort } from "../../podman/engine_error.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { rehearse } from "../act/apply_change.ts";
-import { type ApplyOptions, StepFailure } from "../act/apply_steps.ts";
+import { type ApplyOptions, isExpectedFailure } from "../act/apply_steps.ts";
 import type { SlotAttempts } from "../act/slot_attempts.ts";
 import type { Problem } from "../plan/plan_containers.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
@@ -117,7 +117,7 @@ export class OutdatedContainers {
         trouble.notBeforeMs = nowMs + pauseMs;
         found.set(slot, remedy);
       } catch (error) {
-        if (!isFleetError(error) && !(error instanceof StepFailure)) throw error;
+        if (!isExpectedFailure(error)) throw error;
         const fields = { container: container.name, error: errorText(error) };
         if (isFleetError(error, "E_ENGINE_TIMEOUT") || isFleetError(error, "E_ENGINE_MOUNT_TABLE")) {
           this.#log.state(`outdated ${slot.key}`, "cannot check a container", fields, "warn");

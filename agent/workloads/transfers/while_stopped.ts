@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
 import type { VolumeTransfers } from "../../podman/transfer_port.ts";
 import { rehearse, removeStopped } from "../act/apply_change.ts";
-import { startContainer, StepFailure } from "../act/apply_steps.ts";
+import { isExpectedFailure, startContainer } from "../act/apply_steps.ts";
 import type { Restarted } from "../plan/plan_restart.ts";
 import { type RestartOptions, stopForRestart } from "../remedies/apply_restart.ts";
 import { type TransferPlan, TransferRefusal } from "./plan_transfer.ts";
@@ -66,7 +66,7 @@ async function forContainer({ name }: Restarted, done: string, step: () => Promi
   try {
     await step();
   } catch (error) {
-    if (!isExpected(error)) throw error;
+    if (!isExpectedFailure(error)) throw error;
     throw new TransferRefusal("Failed", `${name} cannot be ${done}, so no volume was touched: ${errorText(error)}`);
   }
 }
@@ -74,10 +74,6 @@ async function forContainer({ name }: Restarted, done: string, step: () => Promi
 /** A failure is ignored, because the upkeep tries again and reports it. */
 async function tryToStart({ container, slot }: Restarted, options: RestartOptions): Promise<void> {
   await startContainer(slot, container.id, options).catch((error) => {
-    if (!isExpected(error)) throw error;
+    if (!isExpectedFailure(error)) throw error;
   });
-}
-
-function isExpected(error: unknown): boolean {
-  return isFleetError(error) || error instanceof StepFailure;
 }
