@@ -116,7 +116,7 @@ export class Mishaps {
     let refusal: unknown;
     const isIdle = async () => {
       const containers = await askPodman(device, "GET /libpod/containers/json").catch(() => undefined);
-      if (containers?.includes('"fleet-volume-transfer"') !== false) return false;
+      if (containers?.includes('"fleet-volume-copier"') !== false) return false;
       return await fleetctl("volume", "import", deviceId, "-f", archive.file, "--dry-run")
         .catch((error) => void (refusal = error));
     };
