@@ -39,7 +39,7 @@ export function cronValues(schedule: Recurrence, path: string): number[][] {
   const firstDay = Math.min(...days);
   if (months.every((month) => (MONTH_DAYS_MAX[month - 1] ?? 0) < firstDay)) {
     const problem = `never fires: there is no day ${firstDay} in ${months.map((n) => MONTHS[n - 1]).join(" or ")}`;
-    throw decodeError(at, `${problem}; for manual runs only, set suspend: true`);
+    throw decodeError(at, `${problem}; to start tasks only by hand, set suspend: true`);
   }
   return values;
 }

@@ -74,7 +74,7 @@ const specShape = object({
   allowedGroups,
   targetSelector,
   deadlineSeconds: described(
-    "Every device must succeed within this many seconds of the run's creation.",
+    "Every device must succeed within this many seconds of the task's creation.",
     integer(TASK_DEADLINE_MIN_S, TASK_DEADLINE_MAX_S),
   ),
   systemUpgradeV1: described(
@@ -83,7 +83,7 @@ const specShape = object({
     EMPTY,
   ),
   rebootV1: described(
-    "Reboots each device once, unless it has booted since the run was created. Always {}.",
+    "Reboots each device once, unless it has booted since the task was created. Always {}.",
     optional((value, path) => requireNoMembers(value, path, "rebootV1")),
     EMPTY,
   ),
@@ -140,7 +140,7 @@ export function isTerminalRun(phase: TaskRunPhase): boolean {
 
 /** Decodes the status of a run: counts and one bounded error, never a list of devices. */
 export const taskRunStatus: Decoder<TaskRunStatus> = object({
-  phase: described("How far the run has come. Complete and Failed are final.", oneOf(TASK_RUN_PHASES)),
+  phase: described("How far the task has come. Complete and Failed are final.", oneOf(TASK_RUN_PHASES)),
   reason: described("Why it is in this phase.", optional(oneOf(TASK_RUN_REASONS))),
   targets: described("Devices of the frozen plan, canaries included.", integer(0)),
   canaries: described("Targets that go first.", integer(0)),
@@ -150,20 +150,20 @@ export const taskRunStatus: Decoder<TaskRunStatus> = object({
   incapable: described("Matching devices that were left out, for example for an old updater.", integer(0)),
   startedAt: described("When the plan was frozen.", optional(instant)),
   expiresAt: described("The deadline.", optional(instant)),
-  completedAt: described("When the run ended.", optional(instant)),
+  completedAt: described("When the task ended.", optional(instant)),
   lastError: described("Latest error, with the device's id if it concerns one.", optional(detail)),
   awaitedDeployment: described(
-    "A deployment that was healthy on a canary before the run, and has not been healthy since the canary finished.",
+    "A deployment that was healthy on a canary before the task, and has not been healthy since the canary finished.",
     optional(object({
       name: described("The name of the deployment.", resourceName),
       device: described("The canary.", deviceId),
     })),
   ),
   unprovenCanary: described(
-    "A canary whose packages began to change, and which has not shown that it works. It stops the run's schedule.",
+    "A canary whose packages began to change, and which has not shown that it works. It stops the task's schedule.",
     optional(deviceId),
   ),
-  refusedCopy: described("Whether the run was not started because it is a copy of an earlier run.", optional(flag)),
+  refusedCopy: described("Whether the task was not started because it is a copy of an earlier one.", optional(flag)),
   conditions: optional(conditions),
   observedGeneration,
 });

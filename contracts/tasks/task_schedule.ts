@@ -106,9 +106,9 @@ export const taskScheduleSpec = object({
   schedule: described("When it fires, in UTC.", recurrence, {
     "x-kubernetes-map-type": "atomic",
   }),
-  template: described("The spec of each TaskRun. A change affects only later runs.", taskRunSpec),
-  suspend: described("If true, every tick is skipped. An active run continues.", optional(flag)),
-  runRequestedAt: described("Asks for one extra run at this time, even while suspended.", optional(writtenTime)),
+  template: described("The spec of each TaskRun. A change affects only later tasks.", taskRunSpec),
+  suspend: described("If true, every tick is skipped. An active task continues.", optional(flag)),
+  runRequestedAt: described("Asks for one extra task at this time, even while suspended.", optional(writtenTime)),
   acknowledgedTask: described(
     "Set it to status.stoppedBy.task to resume a schedule that a canary has stopped, as 'fleetctl schedule resume' does.",
     optional(resourceName),
@@ -161,10 +161,10 @@ export const taskScheduleStatus: Decoder<TaskScheduleStatus> = object({
     "The next tick. Absent if the schedule is suspended, stopped or not accepted.",
     optional(instant),
   ),
-  claim: described("The run that an operator is about to create.", optional(claim)),
-  lastRun: described("The latest run.", optional(lastRun)),
-  lastSkipped: described("The latest tick or request that got no run.", optional(lastSkipped)),
-  stoppedBy: described("The run that has stopped the schedule. Every tick is skipped meanwhile.", optional(stoppedBy)),
+  claim: described("The task that an operator is about to create.", optional(claim)),
+  lastRun: described("The latest task.", optional(lastRun)),
+  lastSkipped: described("The latest tick or request that got no task.", optional(lastSkipped)),
+  stoppedBy: described("The task that has stopped the schedule. Every tick is skipped meanwhile.", optional(stoppedBy)),
   conditions: optional(conditions),
   observedGeneration,
 });

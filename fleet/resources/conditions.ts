@@ -129,7 +129,7 @@ function withKstatus(stated: readonly ConditionInput[]): ConditionInput[] {
     return [...others, stalledCondition("RunFailed", `${complete.reason}: ${complete.message}`)];
   }
   if (complete?.status === "Unknown") {
-    return [...others, { type: "Reconciling", status: "True", reason: "RunActive", message: "the run has not ended" }];
+    return [...others, { type: "Reconciling", status: "True", reason: "RunActive", message: "the task has not ended" }];
   }
   const verdict = find("Stalled") ?? find("Reconciling");
   return verdict === undefined ? others : [...others, verdict];

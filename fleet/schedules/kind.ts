@@ -117,8 +117,8 @@ async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAcces
     ["Stopped by", stop && toned(`task ${stop.task}, ${instantWithAge(stop.at, nowMs)}`, "bad")],
     ["Workload", spec.template.rebootV1 && workloadText(spec.template)],
     ...placementFields(spec.template),
-    ["Deadline", `${age(spec.template.deadlineSeconds * 1_000)} for each run`],
-    ["Runs", shell`fleetctl get tasks -l ${SCHEDULE_UID_LABEL}=${metadata.uid}`],
+    ["Deadline", `${age(spec.template.deadlineSeconds * 1_000)} for each task`],
+    ["Tasks", shell`fleetctl get tasks -l ${SCHEDULE_UID_LABEL}=${metadata.uid}`],
   ];
   const run: Field[] = lastRun === undefined ? [] : [
     ["Task", lastRun.name],
@@ -136,7 +136,7 @@ async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAcces
     blocks: [
       { fields },
       section(spec.suspend || stop ? "Next ticks, if resumed" : "Next ticks", { lines }),
-      section("Last run", { fields: run }),
+      section("Last task", { fields: run }),
       section("Last skipped", { fields: skipped }),
       conditionsSection(conditions, nowMs),
     ],
@@ -184,7 +184,7 @@ export function* scheduleAdvice(schedule: TaskSchedule, nowMs: number): Iterable
   } else if (lastRun?.phase === "Failed") {
     yield advice(
       "LastRunFailed",
-      "The last run failed",
+      "The last task failed",
       commandStep("find the cause", shell`fleetctl describe task ${lastRun.name}`),
     );
   }
@@ -197,7 +197,7 @@ export function* scheduleAdvice(schedule: TaskSchedule, nowMs: number): Iterable
   } else if (lastSkipped && lastSkipped.reason !== "Suspended" && lastSkipped.dueAt > (lastRun?.dueAt ?? "")) {
     yield advice(
       lastSkipped.reason,
-      `The run due at ${lastSkipped.dueAt} was skipped: ${lastSkipped.message}`,
+      `The task due at ${lastSkipped.dueAt} was skipped: ${lastSkipped.message}`,
       lastSkipped.reason === "RunActive"
         ? "if this keeps happening, make template.deadlineSeconds shorter than the time between ticks"
         : "check the fleet-operator log for an outage at that time",

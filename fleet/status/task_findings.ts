@@ -254,7 +254,7 @@ function* scheduleFindings(schedule: TaskSchedule, nowMs: number): Generator<Fin
     yield {
       ...common,
       code: "ScheduleLate",
-      what: "Its run has not started",
+      what: "Its task has not started",
       why: ["No operator has handled the tick"],
       since: nextTick,
       next: "An operator starts it late, or skips it if too much time has passed",
@@ -265,9 +265,9 @@ function* scheduleFindings(schedule: TaskSchedule, nowMs: number): Generator<Fin
   yield {
     ...common,
     code: "TickSkipped",
-    what: "A run was skipped",
+    what: "A task was skipped",
     why: [`${lastSkipped.reason}: ${lastSkipped.message}`],
     since: lastSkipped.dueAt,
-    next: `The skipped run is not started later; the next tick is at ${nextTick}`,
+    next: `The skipped task is not started later; the next tick is at ${nextTick}`,
   };
 }

@@ -224,7 +224,7 @@ export async function loadManifest(plans: KvBucket, runId: string): Promise<Task
   const entry = await plans.get(runKey(runId));
   if (entry === null) return null;
   const manifest = decodePart(taskPlanManifest, entry.value, "the manifest");
-  if (manifest.runId !== runId) throw planLost("the manifest belongs to another run");
+  if (manifest.runId !== runId) throw planLost("the manifest belongs to another task");
   return manifest;
 }
 

@@ -193,7 +193,7 @@ export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunSta
     refusedCopy: facts.refusedCopy,
     conditions: nextConditions(
       previous?.conditions,
-      [acceptedCondition(facts.spec, "run"), completeCondition(facts, { targets, released, succeeded, failed })],
+      [acceptedCondition(facts.spec, "task"), completeCondition(facts, { targets, released, succeeded, failed })],
       nowMs,
       facts.generation,
     ),
@@ -226,8 +226,8 @@ function completeCondition(facts: RunStatusFacts, counts: Counts): ConditionInpu
  */
 function completeMessage({ awaitedDeployment, lastError, phase, waitsFor }: RunStatusFacts, counts: Counts): string {
   const { failed, released, succeeded, targets } = counts;
-  if (phase === "Planning") return waitsFor ?? "the run has no plan yet";
-  if (targets === 0) return lastError ?? "the run has no targets";
+  if (phase === "Planning") return waitsFor ?? "the task has no plan yet";
+  if (targets === 0) return lastError ?? "the task has no targets";
   if (awaitedDeployment !== undefined) {
     const { device, name } = awaitedDeployment;
     return `deployment ${name} ${phase === "Running" ? "has yet to" : "did not"} recover on the canary ${device}`;

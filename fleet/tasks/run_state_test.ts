@@ -224,7 +224,7 @@ pure("nextRunStatus() counts both waves", () => {
     [
       ["Accepted", "True", "Accepted", "the spec is understood"],
       ["Complete", "Unknown", "AllReleased", "3 of 7 targets succeeded, 1 failed, 2 not released"],
-      ["Reconciling", "True", "RunActive", "the run has not ended"],
+      ["Reconciling", "True", "RunActive", "the task has not ended"],
     ],
   );
 });
@@ -249,7 +249,7 @@ pure("nextRunStatus() reports an unsupported selector in a condition", () => {
   const spec = { ...RUN.spec, targetSelector: { matchExpressions: [] } };
   const status = nextRunStatus(undefined, facts("Failed", "NoTargets", { spec }));
   assertEquals(status.conditions?.[0]?.reason, "MatchExpressionsUnsupported");
-  assertEquals(status.conditions?.[1]?.message, "the run has no targets");
+  assertEquals(status.conditions?.[1]?.message, "the task has no targets");
   assertEquals(status.completedAt, "1970-01-01T00:00:02.000Z");
 });
 

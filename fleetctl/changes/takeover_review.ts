@@ -221,7 +221,7 @@ async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: H
   for (const schedule of ofKind(after, "TaskSchedule")) {
     const { create, status: { claim } } = await readAndPlan(schedule, fleet.store, history, () => nowMs);
     if (create === undefined) continue;
-    const label = `start the run of schedule/${schedule.metadata.name} that was due at ${claim?.dueAt}`;
+    const label = `start the task of schedule/${schedule.metadata.name} that was due at ${claim?.dueAt}`;
     runs.push({ label, spec: schedule.spec.template, targets: targetsOf(schedule.spec.template) });
   }
   return runs.filter(({ targets }) => targets.length > 0);

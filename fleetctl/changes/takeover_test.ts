@@ -188,7 +188,7 @@ Deno.test("the preview of a resume shows what has happened since the backup, and
     "remove the containers of deployment/unwanted on 1 device (d1)",
     "replace the containers of deployment/web on 1 device (d1)",
     "start task/open: upgrade and reboot 1 device (d1)",
-    "start the run of schedule/due that was due at 2026-06-01T11:30:00.000Z: upgrade and reboot 1 device (d1)",
+    "start the task of schedule/due that was due at 2026-06-01T11:30:00.000Z: upgrade and reboot 1 device (d1)",
     "in no group, so their containers run unmanaged: 1 device (enrolled)",
     "silent since the restore, so their state may differ from what the backup shows: 1 device (silent)",
   ]);

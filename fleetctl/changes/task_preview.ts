@@ -160,7 +160,7 @@ export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: P
       ? "Devices reboot once, unless they have booted since the task was created. No package changes."
       : "Devices upgrade all packages, keep edited config files, and reboot if anything changed or a reboot is pending.",
     "nextTicks" in preview
-      ? "These are the targets today. Each run chooses its own when it starts."
+      ? "These are the targets today. Each task chooses its own when it starts."
       : "The task starts immediately and cannot be canceled. Deleting it stops only devices that have not accepted it.",
   ];
   return renderFields(fields, { paint, width: null }, "  ") + indentLines(outcome);

@@ -48,7 +48,7 @@ Examples:
 
 export function addScheduleHistory(schedule: Command, runner: CommandRunner): void {
   schedule.command("history").description(
-    "list the past year's scheduled runs, and how each run ended or why it was skipped",
+    "list the past year's scheduled tasks, and how each one ended or why it was skipped",
   )
     .argument("<name>", "schedule name", (name) => parseResourceName(schedule, "TaskSchedule", name))
     .addOption(outputOption(["table", "json"]))

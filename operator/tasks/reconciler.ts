@@ -290,7 +290,7 @@ export class RunReconciler {
     }
     switch (released.kind) {
       case "revoked": {
-        const lastError = `${released.deviceId}: lost its authorization before its release`;
+        const lastError = `${released.deviceId}: lost its authorization before it was sent the task`;
         return await this.#end(run, { phase: "Failed", reason: "TargetRevoked", lastError });
       }
       case "deviceHold": {

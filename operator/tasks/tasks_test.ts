@@ -78,7 +78,7 @@ Deno.test("invariant: a device that is revoked before its release fails the run,
   await world.editDevice("d2", { groups: ["core"] });
   await world.addDevice("d3");
   await world.report("c1", "succeeded");
-  const lastError = "d2: lost its authorization before its release";
+  const lastError = "d2: lost its authorization before it was sent the task";
   await world.assertStatus({ phase: "Failed", reason: "TargetRevoked", lastError });
   await world.assertStatus({ targets: 3, released: 1, succeeded: 1 });
   assertEquals(await world.intents(), []);

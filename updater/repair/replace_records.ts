@@ -151,7 +151,7 @@ export async function renewLedgerCommand({ paths, fs, clock, progress }: RenewLe
     const archive = await archiveFile(fs, paths.ledger, nowMs);
     await LedgerStore.overwrite(fs, paths, { ...EMPTY_LEDGER, clockMs: nowMs, lostUntilMs: nowMs });
     progress(archive === null ? "There was no ledger" : `The old ledger is kept as ${archive}`);
-    progress("Start the updater now: systemctl start fleet-updater; earlier runs will be refused as LedgerLost");
+    progress("Start the updater now: systemctl start fleet-updater; earlier tasks will be refused as LedgerLost");
     return EXIT_CODES.ok;
   } finally {
     lock.release();

@@ -126,7 +126,7 @@ spec:
                       nullable: true
                       x-kubernetes-preserve-unknown-fields: true
                 deadlineSeconds:
-                  description: Every device must succeed within this many seconds of the run's creation. From 60 to 604800.
+                  description: Every device must succeed within this many seconds of the task's creation. From 60 to 604800.
                   type: integer
                   format: int64
                   minimum: 60
@@ -137,7 +137,7 @@ spec:
                   maxProperties: 0
                   x-kubernetes-preserve-unknown-fields: true
                 rebootV1:
-                  description: Reboots each device once, unless it has booted since the run was created. Always {}.
+                  description: Reboots each device once, unless it has booted since the task was created. Always {}.
                   type: object
                   maxProperties: 0
                   x-kubernetes-preserve-unknown-fields: true
@@ -154,7 +154,7 @@ spec:
                 - incapable
               properties:
                 phase:
-                  description: How far the run has come. Complete and Failed are final.
+                  description: How far the task has come. Complete and Failed are final.
                   type: string
                   enum:
                     - Planning
@@ -230,7 +230,7 @@ spec:
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                   format: date-time
                 completedAt:
-                  description: When the run ended. A UTC time such as 2026-01-31T12:00:00.000Z.
+                  description: When the task ended. A UTC time such as 2026-01-31T12:00:00.000Z.
                   type: string
                   minLength: 1
                   maxLength: 24
@@ -241,7 +241,7 @@ spec:
                   type: string
                   maxLength: 1024
                 awaitedDeployment:
-                  description: A deployment that was healthy on a canary before the run, and has not been healthy since the canary
+                  description: A deployment that was healthy on a canary before the task, and has not been healthy since the canary
                     finished.
                   type: object
                   required:
@@ -262,14 +262,14 @@ spec:
                       maxLength: 63
                       pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
                 unprovenCanary:
-                  description: A canary whose packages began to change, and which has not shown that it works. It stops the run's
+                  description: A canary whose packages began to change, and which has not shown that it works. It stops the task's
                     schedule. A device id (lower-case letters, digits and inner hyphens), up to 63 characters.
                   type: string
                   minLength: 1
                   maxLength: 63
                   pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
                 refusedCopy:
-                  description: Whether the run was not started because it is a copy of an earlier run.
+                  description: Whether the task was not started because it is a copy of an earlier one.
                   type: boolean
                 conditions:
                   description: What the operator has observed, one entry per type. Up to 16 items.

@@ -170,7 +170,7 @@ spec:
                         - rule: "!self.matches(r'^\\s*(\\S+\\s+){2}([^\\s*]|\\S\\S+)\\s+\\S+\\s+([^\\s*]|\\S\\S+)\\s*$')"
                           message: must have * as the day of month or the day of week
                 template:
-                  description: The spec of each TaskRun. A change affects only later runs. Must have exactly one of systemUpgradeV1 and
+                  description: The spec of each TaskRun. A change affects only later tasks. Must have exactly one of systemUpgradeV1 and
                     rebootV1.
                   type: object
                   required:
@@ -226,7 +226,7 @@ spec:
                           nullable: true
                           x-kubernetes-preserve-unknown-fields: true
                     deadlineSeconds:
-                      description: Every device must succeed within this many seconds of the run's creation. From 60 to 604800.
+                      description: Every device must succeed within this many seconds of the task's creation. From 60 to 604800.
                       type: integer
                       format: int64
                       minimum: 60
@@ -237,15 +237,15 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                     rebootV1:
-                      description: Reboots each device once, unless it has booted since the run was created. Always {}.
+                      description: Reboots each device once, unless it has booted since the task was created. Always {}.
                       type: object
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                 suspend:
-                  description: If true, every tick is skipped. An active run continues.
+                  description: If true, every tick is skipped. An active task continues.
                   type: boolean
                 runRequestedAt:
-                  description: Asks for one extra run at this time, even while suspended. A time with its zone, such as
+                  description: Asks for one extra task at this time, even while suspended. A time with its zone, such as
                     2026-01-31T12:00:00Z.
                   type: string
                   minLength: 1
@@ -299,7 +299,7 @@ spec:
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                   format: date-time
                 claim:
-                  description: The run that an operator is about to create.
+                  description: The task that an operator is about to create.
                   type: object
                   required:
                     - dueAt
@@ -324,7 +324,7 @@ spec:
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                       format: date-time
                 lastRun:
-                  description: The latest run.
+                  description: The latest task.
                   type: object
                   required:
                     - name
@@ -387,7 +387,7 @@ spec:
                       maxLength: 63
                       pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
                 lastSkipped:
-                  description: The latest tick or request that got no run.
+                  description: The latest tick or request that got no task.
                   type: object
                   required:
                     - dueAt
@@ -416,7 +416,7 @@ spec:
                       type: string
                       maxLength: 1024
                 stoppedBy:
-                  description: The run that has stopped the schedule. Every tick is skipped meanwhile.
+                  description: The task that has stopped the schedule. Every tick is skipped meanwhile.
                   type: object
                   required:
                     - task

@@ -45,7 +45,7 @@ const KIND = "TaskSchedule";
 const EXAMPLES = `
 Examples:
   fleetctl apply -f saturday.yaml --dry-run  see when it would fire, and on which devices
-  fleetctl describe schedule saturday        see the next ticks, the last run, and why a tick was skipped
+  fleetctl describe schedule saturday        see the next ticks, the last task, and why a tick was skipped
   fleetctl schedule run-now saturday         start one extra run, even if it is suspended
   fleetctl schedule suspend saturday
   fleetctl schedule resume saturday`;
@@ -63,7 +63,7 @@ export function addSchedule(root: Command, runner: CommandRunner): void {
   const schedule = root.command("schedule").description("run, suspend or resume a recurring task")
     .addHelpText("after", HELP);
   addChangeOptions(schedule.command("run-now")).description(
-    "start the schedule's task now, in addition to its scheduled runs",
+    "start the schedule's task now, in addition to the scheduled ones",
   )
     .argument("<name>", "schedule name", (name) => parseResourceName(schedule, KIND, name))
     .addOption(outputOption(["table", "json"]))
@@ -75,8 +75,8 @@ export function addSchedule(root: Command, runner: CommandRunner): void {
     schedule.command(suspend ? "suspend" : "resume")
       .description(
         suspend
-          ? "skip all scheduled runs; an active run continues"
-          : "end a suspension or a stop after a failed canary, from the next scheduled run on",
+          ? "skip all scheduled tasks; an active task continues"
+          : "end a suspension or a stop after a failed canary, from the next scheduled task on",
       )
       .argument("<names...>", "schedule names")
       .addHelpText("after", EXAMPLES)
@@ -139,7 +139,7 @@ async function runNowCommand(
   await warnOfOldOperator({ runs: [schedule.spec.template] }, context);
   const stop = activeStop(schedule);
   if (stop !== undefined) {
-    const risk = "this run may install the same packages on every device, and does not resume the schedule";
+    const risk = "this task may install the same packages on every device, and does not resume the schedule";
     await note(terminal, `warning: a canary of task ${stop.task} has stopped the schedule; ${risk}`);
   }
   if (!dryRun) await confirmTasks([{ task: `${name}-*`, ...preview }], options, terminal);
@@ -162,11 +162,11 @@ async function whyNotNow(schedule: TaskSchedule, fleet: FleetAccess): Promise<st
   const open = openRunName(schedule);
   const run = open === undefined ? null : await fleet.store.get("TaskRun", open);
   if (run === null ? status?.claim !== undefined : !isTerminalRun(run.status?.phase ?? "Planning")) {
-    return `task ${open} is still active, and a schedule has one run at a time`;
+    return `task ${open} is still active, and a schedule has one task at a time`;
   }
   const requestedAt = openRunRequest(schedule, status?.lastRequest);
   if (requestedAt === undefined || fleet.nowMs() - Date.parse(requestedAt) > RUN_REQUEST_LATE_MAX_MS) return undefined;
-  return `the run requested for ${requestedAt} has not started yet; is fleet-operator running?`;
+  return `the task requested for ${requestedAt} has not started yet; is fleet-operator running?`;
 }
 
 /** Requests a run by setting `spec.runRequestedAt` on the schedule. Returns the name that the run will have. */

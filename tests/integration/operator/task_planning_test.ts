@@ -110,7 +110,7 @@ testPlanning(
     await tasks.until("upgrade", { phase: "Running", succeeded: 1, lastError });
     delay.end();
     const { status } = await tasks.until("upgrade", { phase: "Failed", reason: "TargetRevoked" });
-    assertEquals(status?.lastError, "d1: lost its authorization before its release");
+    assertEquals(status?.lastError, "d1: lost its authorization before it was sent the task");
     assertEquals(tasks.written.map(({ deviceId }) => deviceId), ["c1"]);
   },
 );
