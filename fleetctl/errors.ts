@@ -52,7 +52,7 @@ export const EXIT_MEANINGS: readonly (readonly [ExitCode, string])[] = [
   [EXIT.badDocument, "invalid manifest; nothing was applied"],
   [
     EXIT.artifactRefused,
-    "a device would reject the artifact, or a server lacks an artifact or image, or refuses to store it",
+    "a device would reject the artifact, or a registry or web server lacks an artifact or image, or refuses to store it",
   ],
   [EXIT.blocked, "a release or deployment is held, paused or stuck, or a task has ended without meeting the condition"],
   [EXIT.unfinished, "a wait timed out, or a rollout, revocation, replacement or server migration is unfinished"],
@@ -178,9 +178,11 @@ function otherExitCode({ code, failureClass }: FleetError): ExitCode {
 }
 
 function connectionHints(error: FleetError, settings: ConnectionSettings | undefined): string[] | undefined {
-  if (isCertificateError(error)) return ["if the server uses a private CA, pass it with --registry-ca-file"];
+  if (isCertificateError(error)) {
+    return ["if the registry or web server uses a private CA, pass it with --registry-ca-file"];
+  }
   if (error.code === "E_FETCH_TLS") {
-    return ["the server must use HTTPS; check that this port does not serve plain HTTP"];
+    return ["the registry or web server must use HTTPS; check that this port does not serve plain HTTP"];
   }
   if (error instanceof ServerStorageError) {
     return error.isDiskFull

@@ -99,7 +99,7 @@ export class DeviceRequests {
    */
   async requireReachable(code: string, ifOffline?: string): Promise<void> {
     if (!await this.#carriesAnswers()) {
-      throw this.error(code, "an earlier release configured the NATS server; run 'install.sh --control-plane' again");
+      throw this.error(code, "an earlier version configured the NATS server; run 'install.sh --control-plane' again");
     }
     // The heartbeat is checked because NATS takes minutes to notice that a device has lost power. Until then, a request
     // to that device would just time out.

@@ -163,7 +163,7 @@ function* unavailableBucketFindings({ buckets }: ControlPlane): Iterable<Finding
     what: `The operator cannot create or use ${buckets.unavailable.join(", ")}`,
     why: [
       "The server denies access, or has no room for them",
-      "Run this release's 'install.sh --control-plane' or 'fleetctl nats init' to renew its configuration",
+      "Run this version's 'install.sh --control-plane' or 'fleetctl nats init' to renew its configuration",
     ],
     since: undefined,
     next: "The fleet works, but without what those buckets hold, such as secrets, join tokens or package lists",
@@ -192,7 +192,7 @@ function* heartbeatStorageFindings({ heartbeats }: ControlPlane): Iterable<Findi
     urgent: false,
     subject: "nats",
     what: "The cluster keeps its heartbeats in memory",
-    why: ["Move them to disk once all operators run this release, and while all servers are running"],
+    why: ["Move them to disk once all operators run this version, and while all servers are running"],
     since: undefined,
     next: "If a server restarts while another is down, every device looks offline until all servers are back",
     command: shell`fleetctl nats heartbeats disk`,

@@ -68,7 +68,7 @@ export function* joinFindings({ callout, disk, joins }: ControlPlane): Iterable<
       code: "RevocationPending",
       urgent: true,
       what: `A revocation has not taken effect for ${devicesText(notEvicted)}`,
-      why: ["No callout of this release runs, a NATS server does not answer, or the device has a password"],
+      why: ["No callout of this version runs, a NATS server does not answer, or the device has a password"],
       next: "They may still be connected; revoke a device again to see what is left to do",
       command: shell`fleetctl device revoke`,
     };

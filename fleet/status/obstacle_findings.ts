@@ -158,12 +158,11 @@ export function* deploymentObstacles(deployment: FleetDeployment, view: FleetVie
       code: "RerunFailed",
       what: `A previous job failed to run again on ${counted(status.failedReruns, "device")}`,
       why: [
-        "A release that was rolled back had run its own version of the job",
+        "A change that was rolled back had run its own version of the job",
         "If the job is a migration, it may have found a newer schema than it knows; the job's log shows its output",
       ],
       since: undefined,
-      next:
-        "The containers run, but may use that release's files or schema until you release another version of the job",
+      next: "The containers run, but may use that change's files or schema until you ship another version of the job",
       ...suggest(devicesAction("deployment", metadata.name)),
     };
   }

@@ -113,7 +113,7 @@ export async function delayedRemovals(
     const cause = whyDelayed(edit, fleet.nowMs());
     if (cause === undefined) continue;
     const warning = await isOperatorTooOld(edit, fleet)
-      ? `${cause}, and an operator of an earlier release removes its containers at once`
+      ? `${cause}, and an older operator removes its containers at once`
       : waitText(stored, cause);
     delayed.set(stored.metadata.name, { stored, warning });
   }

@@ -102,7 +102,7 @@ Deno.test("from-compose does not note for a checkout what holds only for mounted
     KEY + web(keys, other(`restart: always, healthcheck: {test: ok}, volumes: ["./data:/in:ro"]`)),
     { "data/run.sh": "#!/bin/sh\n" },
   );
-  assertEquals(noted(err, "lasts until a release changes that file"), ["web: ./data"]);
+  assertEquals(noted(err, "lasts until you ship a change to that file"), ["web: ./data"]);
   assertEquals(noted(err, "without Docker's data"), ["web, other: ./data becomes shop_folder_data"]);
   assertEquals([err.match(/^note: /gm)?.length, first.entrypoint], [2, ["/data/run.sh"]]);
 });

@@ -15,9 +15,9 @@ const DIFFERENCES = {
     "rename, replace or delete them; to get real folders, set 'x-harmony-fleet: {checkout: true}'; if the deployment runs already, " +
     "first copy out what its programs have changed in these files; an existing volume keeps the " +
     `image's files; see ${CHECKOUTS_GUIDE}`,
-  checkout: "a device's edit to a file of these folders lasts until a release changes that file, and is then saved; " +
-    "if the deployment runs without checkout today, first copy its edits out; an existing volume keeps the image's " +
-    `files; see ${CHECKOUTS_GUIDE}`,
+  checkout: "a device's edit to a file of these folders lasts until you ship a change to that file, and is then " +
+    "saved; if the deployment runs without checkout today, first copy its edits out; an existing volume keeps the " +
+    `image's files; see ${CHECKOUTS_GUIDE}`,
   filledFolder: "the volumes of these empty folders start with what the image has there; to start them empty, as " +
     `under Docker, set 'x-harmony-fleet: {checkout: true}'; see ${CHECKOUTS_GUIDE}`,
   lostChanges: "these files travel in the manifest, so changes to them do not last; add :ro if there are none, and " +
@@ -43,9 +43,9 @@ const DIFFERENCES = {
   hostNetworkPing: "most builds of ping fail on the host's network, whatever the capabilities; remove network_mode, " +
     "or use another program",
   noHealthCheck: "these services have no healthcheck, so they count as ready while they run; give each one, because " +
-    "an image's own check guards no rollout",
-  noRestart: "these services have no restart, so they get on-failure; give a server 'restart: always', to start at " +
-    "boot without the agent",
+    "a rollout ignores an image's own check",
+  noRestart: "these services have no restart, so they get on-failure; give a long-running service " +
+    "'restart: always', to start it at boot without the agent",
   dependencyRestart: "a service is not restarted when its dependency changes",
   unreadOverride: "this override file is not read; to merge it, name it as well",
   unsetVariable: "these variables are not set, so they are empty; your shell's variables are not read",

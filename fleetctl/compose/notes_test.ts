@@ -64,7 +64,7 @@ services:
   extended: {image: a, x-harmony-fleet: {healthCheck: {command: [ok]}}}
   declined: {image: a, healthcheck: {test: [NONE]}}
   My_Job: {image: a}`);
-  assertEquals(noted(err, "guards no rollout"), ["plain, empty"]);
+  assertEquals(noted(err, "a rollout ignores"), ["plain, empty"]);
 });
 
 Deno.test("from-compose advises :ro for a folder only if nothing is written to it, and checkout for an empty one", async () => {

@@ -189,7 +189,7 @@ function ineligibleRemedy({ status }: AffectedDevice): Remedy {
   if (code === "SourceForm") {
     return {
       code,
-      problem: "The agent runs from a source checkout, which cannot be upgraded",
+      problem: "The agent runs from a clone of the source, and cannot be upgraded",
       steps: ["install a built agent with install.sh"],
     };
   }

@@ -26,7 +26,7 @@ const OBSTACLE_STEPS: Readonly<Record<TrialObstacleReason, string>> = {
   KernelOutsideBoot: TURN_OFF,
   UsrNotSwappable: TURN_OFF,
   TooLittleSpace: "free up space, so that the next upgrade can keep the old system",
-  ReleaseChange: "wait for the next upgrade within the new release, which has a trial again",
+  ReleaseChange: "wait for the next upgrade within the new Debian version, which has a trial again",
   KernelRemoved: "free up space in /boot, so that no kernel has to go during an upgrade",
   GuardFailed: "correct that cause; the next upgrade tries again",
 };

@@ -155,7 +155,7 @@ function renameWarning(
   }
   const releases = [...lacking.difference(having)].sort();
   if (releases.length === 0) return undefined;
-  return `all selected devices of ${counted(releases.length, "OS release")}${examplesText(releases)} lack ${name}; ` +
+  return `all selected devices of ${counted(releases.length, "OS version")}${examplesText(releases)} lack ${name}; ` +
     "its source package may have another name there";
 }
 

@@ -111,7 +111,7 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
   // heartbeat, so check for it. The renamed device can reconnect with a proof of admission that still names its former
   // id. An older callout would then wrongly conclude that the device's record was lost.
   if (mayBeConnected && await logins.get(CALLOUT_HEARTBEAT_KEY) === null) {
-    throw conflictError("replace", "Device", old.id, "no callout of this release runs; start or upgrade fleet-callout");
+    throw conflictError("replace", "Device", old.id, "no callout of this version runs; start or upgrade fleet-callout");
   }
   if (!plan.isDone || passwordFolder !== undefined) await review(old.device, fresh, plan, options, context);
   if (options.dryRun) return EXIT.ok;

@@ -61,7 +61,7 @@ export function revocationVerdict(
       );
     case "unsupported":
       return notLockedOut(
-        "this control plane cannot refuse an issuer's tokens; run this release's 'install.sh --control-plane', and " +
+        "this control plane cannot refuse an issuer's tokens; run this version's 'install.sh --control-plane', and " +
           `repeat this command. Meanwhile, ${AT_ISSUER}: the device then has access until its token expires`,
         ...password.state === "none" ? ["a password that you have deleted works until NATS is reloaded"] : ifPassword,
       );

@@ -196,7 +196,7 @@ export function addToken(root: Command, runner: CommandRunner): void {
     });
 }
 
-const RENEW = "run this release's 'install.sh --control-plane' or 'fleetctl nats init --join-tokens'";
+const RENEW = "run this version's 'install.sh --control-plane' or 'fleetctl nats init --join-tokens'";
 
 export async function openLoginsBucket(core: BusCore): Promise<KvBucket> {
   try {

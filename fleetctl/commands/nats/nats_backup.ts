@@ -72,7 +72,7 @@ async function verifyArchives(folder: Folder, version: string | undefined): Prom
   await verifiedManifest(folder);
   const tooOld = await whyServerIsTooOld(version, folder);
   if (tooOld === undefined) return;
-  throw folder.unusableError("", `${tooOld}; name the release's runtime/ARCH/nats-server with --nats-binary`);
+  throw folder.unusableError("", `${tooOld}; name the release folder's runtime/ARCH/nats-server with --nats-binary`);
 }
 
 function count(value: string): number {

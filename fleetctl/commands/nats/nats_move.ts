@@ -186,7 +186,7 @@ function openSettingsBucket(bus: Bus): Promise<KvBucket> {
   return bus.bucket(BUCKETS.settings).catch((error) => {
     if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
     throw stateError(
-      `Cannot move: there is no bucket ${BUCKETS.settings}; run this release's 'install.sh --control-plane'`,
+      `Cannot move: there is no bucket ${BUCKETS.settings}; run this version's 'install.sh --control-plane'`,
     );
   });
 }

@@ -51,7 +51,7 @@ function findDemo(): string {
   const self = Deno.realPathSync(new URL(import.meta.url));
   if (self.endsWith("/package/bin/fleetctl.js")) return join(self, "../../demo/demo.js");
   throw new FleetError(
-    "Cannot run the demo: it comes with the package @nationtech/harmony-fleet; in a checkout, run ./dev demo",
+    "Cannot run the demo: it comes with the package @nationtech/harmony-fleet; in a clone, run ./dev demo",
     { code: "E_NO_DEMO" },
   );
 }

@@ -142,7 +142,7 @@ async function filterByPackage(
 ): Promise<FilteredDevices> {
   const { found, problem } = await withProgress(terminal, "reading packages", () => fleet.packageVersions(query.name));
   if (problem !== undefined) {
-    const message = `Cannot filter by package: ${problem}; run this release's 'install.sh --control-plane'`;
+    const message = `Cannot filter by package: ${problem}; run this version's 'install.sh --control-plane'`;
     throw new FleetError(message, { code: "E_BUS_NO_BUCKET" });
   }
   const obstacle = whyUnanswerable(query, found);

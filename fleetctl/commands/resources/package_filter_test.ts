@@ -110,7 +110,7 @@ Deno.test("--package warns if all devices of an OS release lack a name that othe
   }
   const lists = { a: "curl=7 gcc-12=12", b: "gcc-12=12", c: "curl=8 gcc-14=14" };
   for (const [id, sources] of Object.entries(lists)) await reportPackages(fleet.bus, id, sources);
-  const warning = "warning: all selected devices of 1 OS release (debian 12) lack gcc-14;";
+  const warning = "warning: all selected devices of 1 OS version (debian 12) lack gcc-14;";
   assertStringIncludes((await ask(fleet, "gcc-14<15")).err, warning);
   assertStringIncludes((await ask(fleet, "gcc-14<15 --group a")).err, warning);
   assertEquals((await ask(fleet, "curl<9")).err.match(/warning.*/), null);

@@ -19,7 +19,7 @@ import { note } from "../../render/terminal.ts";
 import type { CommandRunner, FleetctlWorld } from "../../runner.ts";
 
 const HELP = `
-The command needs no server. It names each Compose key that it cannot convert on standard error. If dropping a key
+The command needs no fleet. It names each Compose key that it cannot convert on standard error. If dropping a key
 would change what the stack does, the command prints no manifest until you pass --waive for that key.
 Variables come from .env and --env, never from your shell.
 

@@ -99,7 +99,7 @@ export function addReleaseCreate(release: Command, runner: CommandRunner): void 
       "how long the first devices must run the new agent before others get it, such as 30s or 1h (default: 10m)",
       parseSoak,
     )
-    .option("--print", "print the manifest instead of applying it; needs no server");
+    .option("--print", "print the manifest instead of applying it; needs no fleet");
   addPushOptions(addChangeOptions(create)).option("--registry-ca-file <file>", "also trust these CAs (PEM)")
     .addHelpText("after", HELP)
     .action(async (name: string, options: CreateOptions) => {

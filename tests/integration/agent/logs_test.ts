@@ -175,7 +175,7 @@ Deno.test("fleetctl logs names a server with earlier accounts, on which the agen
   });
   await using fleet = await startFleet(earlier);
   await using _ = await fleet.serve();
-  await fails(`${fleet.logs} d`, 1, "an earlier release configured the NATS server");
+  await fails(`${fleet.logs} d`, 1, "an earlier version configured the NATS server");
   assertEquals(fleet.statuses, []);
 });
 

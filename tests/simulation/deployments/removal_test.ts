@@ -429,7 +429,7 @@ pilotTest("apply promises the hour only as far as the recorded operator grants i
   assertStringIncludes(await apply(world, ONE_TYPO, "--dry-run"), "the removal is delayed");
   await record([]);
   assertStringIncludes(await apply(world, TYPO, "--dry-run"), "the removal is delayed");
-  const warning = "no device is in Edge, and an operator of an earlier release removes its containers at once";
+  const warning = "no device is in Edge, and an older operator removes its containers at once";
   for (const flags of ["--dry-run", ""]) assertStringIncludes(await apply(world, ONE_TYPO, flags), warning);
 });
 
