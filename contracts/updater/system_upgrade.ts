@@ -364,7 +364,7 @@ export type SystemUpgradeStatus = {
   readonly schema: number;
   /** The attempt's id. */
   readonly attemptId: string;
-  /** The task run's UID. */
+  /** The task's UID. */
   readonly runId: string;
   /** The device that wrote it. */
   readonly deviceId: string;
