@@ -39,6 +39,12 @@ export interface LoanTerms {
    */
   readonly isRoutine?: boolean;
   /**
+   * Set for the start of a container, which is tried again after any refusal. The new container is not frozen, so it can
+   * take the freed space before Podman has recorded the start. The runtime may also still have the container's last run,
+   * which Podman had no room to clean up. Podman removes that run only when it refuses a start.
+   */
+  readonly isStart?: boolean;
+  /**
    * Leaves the freed disk space available if the operation succeeds (`on-success`) or fails (`on-failure`). By default,
    * the agent reserves the space again after the operation.
    */
@@ -135,8 +141,9 @@ export class ReserveLoans implements AsyncDisposable {
         return result;
       } catch (error) {
         if (terms.leavesRoom === "on-failure") this.#leftFree = STEP_ROOM;
-        const hasLostRoom = this.#thawTriesLeft < THAW_TRIES_MAX && isOtherRefusal(error);
-        if (!hasLostRoom || tries === TRIES_MAX) throw error;
+        const hasThawed = this.#thawTriesLeft < THAW_TRIES_MAX;
+        const mayHaveLostRoom = (hasThawed || terms.isStart) && isOtherRefusal(error);
+        if (!mayHaveLostRoom || tries === TRIES_MAX) throw error;
       } finally {
         ended.abort();
         await this.#mutex.runExclusive(() => this.#takeBack());

@@ -6,7 +6,7 @@ import { inTempDir } from "../../../testing/temp_files.ts";
 import { DiskReserve, NO_ROOM, RESERVE } from "./disk_reserve.ts";
 import { type Room, STEP_ROOM } from "./disk_space.ts";
 import { DiskFullError } from "../engine_error.ts";
-import { FREEZE_MAX_MS, ReserveLoans, THAW_TRIES_MAX } from "./reserve_loans.ts";
+import { FREEZE_MAX_MS, type LoanTerms, ReserveLoans, THAW_TRIES_MAX } from "./reserve_loans.ts";
 
 /** A simulated disk that holds a real reserve, and an application that can take all free room unless it is frozen. */
 class Disk {
@@ -131,6 +131,21 @@ diskTest(
     assertEquals(tries, 2);
   },
 );
+
+diskTest("a refused start gets three tries with new room, and any other quick step only one", async (disk) => {
+  const roomOfEachTry = async (terms: LoanTerms) => {
+    const rooms: number[] = [];
+    const step = () => {
+      rooms.push(disk.free().bytes);
+      disk.left.bytes -= disk.free().bytes;
+      return Promise.reject(new DiskFullError("Cannot start app: database or disk is full"));
+    };
+    await assertRejects(() => disk.loans.withRoom(step, terms), DiskFullError);
+    return rooms;
+  };
+  assertEquals(await roomOfEachTry({ isStart: true }), [STEP_ROOM.bytes, STEP_ROOM.bytes, STEP_ROOM.bytes]);
+  assertEquals(await roomOfEachTry({}), [STEP_ROOM.bytes]);
+});
 
 diskTest("a thaw that has failed is repeated, although no other step follows", async (disk) => {
   await disk.loans.withRoom(async () => disk.failingThaws = 1);

@@ -392,7 +392,7 @@ export class PodmanEngine implements ContainerEngine {
     // container's first start, leave the space free. The new container could be a disk cleanup job that has to write
     // something before it can delete files.
     const terms: LoanTerms = this.#unstarted.has(id) ? { leavesRoom: "on-success" } : { isRoutine: true };
-    await this.withRoom(() => this.#start(id), terms);
+    await this.withRoom(() => this.#start(id), { ...terms, isStart: true });
   }
 
   async #start(id: string): Promise<void> {
