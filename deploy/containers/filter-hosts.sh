@@ -70,15 +70,27 @@ write_base_file() {
   mv -f "$base.$id" "$base"
 }
 
-# Every user's Podman reads the folder of hooks.
-[ "$(stat -c %u "$AGENT_STATE" 2>/dev/null)" = "$(id -u)" ] || exit 0
+filter_hosts() {
+  # Every user's Podman reads the folder of hooks.
+  [ "$(stat -c %u "$AGENT_STATE" 2>/dev/null)" = "$(id -u)" ] || return 0
+  id=$(printf '%s' "$state" | strings_of id | head -n 1)
+  config=$(printf '%s' "$state" | strings_of bundle | head -n 1)/config.json
+  # A container that mounts an /etc/hosts of its own has no copy.
+  hosts=$(strings_of source <"$config" | grep -m 1 "/$id/userdata/hosts\$") || return 0
+  # The agent notes these names when it creates the container, because the services may start in any order.
+  services=$(annotation service-names)
+  [ ! -s "$hosts" ] || correct_copy
+  write_base_file
+}
 
 state=$(cat)
-id=$(printf '%s' "$state" | strings_of id | head -n 1)
-config=$(printf '%s' "$state" | strings_of bundle | head -n 1)/config.json
-# A container that mounts an /etc/hosts of its own has no copy.
-hosts=$(strings_of source <"$config" | grep -m 1 "/$id/userdata/hosts\$") || exit 0
-# The agent notes these names when it creates the container, because the services may start in any order.
-services=$(annotation service-names)
-[ ! -s "$hosts" ] || correct_copy
-write_base_file
+case $state in
+  # Podman records a start only after the hook's second run. On a full disk, the running container could meanwhile take
+  # the space that Podman needs for that record, so the second run does not make Podman wait.
+  *'"status":"running"'*)
+    # The runtime may also wait until the hook's output is closed.
+    exec >/dev/null 2>&1
+    filter_hosts &
+    ;;
+  *) filter_hosts ;;
+esac

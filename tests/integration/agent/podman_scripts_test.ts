@@ -8,6 +8,7 @@ import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 import { containerOf } from "../../../testing/samples/workload_samples.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const SCRIPTS = `${REPOSITORY_ROOT}/deploy/containers`;
 type Files = Readonly<Record<string, string>>;
@@ -95,8 +96,8 @@ async function createContainer(root: string, serviceNames?: readonly string[]): 
   return spec.baseHostsFile;
 }
 
-async function runHook(root: string): Promise<void> {
-  const stdin = JSON.stringify({ id: "c1", bundle: root });
+async function runHook(root: string, status = "created"): Promise<void> {
+  const stdin = JSON.stringify({ id: "c1", bundle: root, status });
   await runProgram("sh", [`${SCRIPTS}/filter-hosts.sh`], { stdin, env: { FLEET_ROOT: root } });
 }
 
@@ -126,6 +127,20 @@ Deno.test("filter-hosts.sh leaves an extra host only its own address, with or wi
       assertEquals(await Deno.readTextFile(folder.dir + COPY), `${extra}127.0.1.1\tdb.lan\n${UNRELATED}`, stage);
     }
   }
+});
+
+Deno.test("filter-hosts.sh corrects the copy of a running container without making Podman wait", async () => {
+  await using folder = await tempFolder();
+  const deviceHosts = `${folder.dir}/etc/hosts`;
+  await createContainer(folder.dir, ["api"]);
+  await Deno.mkdir(`${folder.dir}/var/lib/harmony-fleet/agent`, { recursive: true });
+  await writeFiles(folder.dir, { [COPY]: `127.0.1.1\tapi\n${UNRELATED}` });
+  // With a named pipe as the device's file, the hook cannot finish its work before this test writes to that pipe.
+  await Deno.remove(deviceHosts);
+  await runProgram("mkfifo", [deviceHosts]);
+  await runHook(folder.dir, "running");
+  await Deno.writeTextFile(deviceHosts, "127.0.1.1 api\n");
+  await waitUntil("the corrected copy", async () => await Deno.readTextFile(folder.dir + COPY) === UNRELATED);
 });
 
 Deno.test("only a clash gets a base file, which follows the device's file and returns after a loss", async () => {
