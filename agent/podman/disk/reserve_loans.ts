@@ -39,9 +39,9 @@ export interface LoanTerms {
    */
   readonly isRoutine?: boolean;
   /**
-   * Set for the start of a container, which is tried again after any refusal. The new container is not frozen, so it can
-   * take the freed space before Podman has recorded the start. The runtime may also still have the container's last run,
-   * which Podman had no room to clean up. Podman removes that run only when it refuses a start.
+   * Set for the start of a container, which is tried again after any refusal on a full disk. The new container is not
+   * frozen, so it can take the last space before Podman has recorded the start. The runtime may also still have the
+   * container's previous run, which Podman had no room to clean up. Podman removes that run when it refuses a start.
    */
   readonly isStart?: boolean;
   /**
@@ -131,24 +131,34 @@ export class ReserveLoans implements AsyncDisposable {
    */
   async withRoom<T>(step: () => Promise<T>, terms: LoanTerms = {}): Promise<T> {
     for (let tries = 1;; tries++) {
-      if (!await this.#mutex.runExclusive(() => this.#lend(terms))) return await step();
-      const ended = new AbortController();
-      const thaw = () => this.#mutex.runExclusive(() => this.#thaw());
-      this.#options.clock.sleep(tries * FREEZE_MAX_MS, ended.signal).then(thaw, () => {});
+      await using loan = await this.#borrow(terms, tries * FREEZE_MAX_MS);
       try {
         const result = await step();
-        if (terms.leavesRoom === "on-success") this.#leftFree = STEP_ROOM;
+        if (loan !== undefined && terms.leavesRoom === "on-success") this.#leftFree = STEP_ROOM;
         return result;
       } catch (error) {
-        if (terms.leavesRoom === "on-failure") this.#leftFree = STEP_ROOM;
-        const hasThawed = this.#thawTriesLeft < THAW_TRIES_MAX;
-        const mayHaveLostRoom = (hasThawed || terms.isStart) && isOtherRefusal(error);
-        if (!mayHaveLostRoom || tries === TRIES_MAX) throw error;
-      } finally {
-        ended.abort();
-        await this.#mutex.runExclusive(() => this.#takeBack());
+        if (loan !== undefined && terms.leavesRoom === "on-failure") this.#leftFree = STEP_ROOM;
+        const hasThawedEarly = loan !== undefined && this.#thawTriesLeft < THAW_TRIES_MAX;
+        const mayHaveLostRoom = hasThawedEarly || (terms.isStart && this.isDiskFull);
+        if (!mayHaveLostRoom || !isOtherRefusal(error) || tries === TRIES_MAX) throw error;
       }
     }
+  }
+
+  /**
+   * Begins a loan, which ends when it is disposed. The containers resume after `freezeMs` even if the loan goes on.
+   * Returns undefined if no space was freed.
+   */
+  async #borrow(terms: LoanTerms, freezeMs: number): Promise<AsyncDisposable | undefined> {
+    if (!await this.#mutex.runExclusive(() => this.#lend(terms))) return undefined;
+    const ended = new AbortController();
+    const thaw = () => this.#mutex.runExclusive(() => this.#thaw());
+    this.#options.clock.sleep(freezeMs, ended.signal).then(thaw, () => {});
+    const end = () => {
+      ended.abort();
+      return this.#mutex.runExclusive(() => this.#takeBack());
+    };
+    return { [Symbol.asyncDispose]: end };
   }
 
   /** Runs `step` without freeing any space. If Podman refuses it and the disk is full, retries with reserved space. */

@@ -147,6 +147,19 @@ diskTest("a refused start gets three tries with new room, and any other quick st
   assertEquals(await roomOfEachTry({}), [STEP_ROOM.bytes]);
 });
 
+diskTest("a start on a disk with room is tried again only if that disk has filled up meanwhile", async (disk) => {
+  let tries = 0;
+  const startThat = (fills: "bytes" | null) => async () => {
+    disk.fills = fills;
+    if (++tries === 1) throw new DiskFullError("Cannot start app: database or disk is full");
+  };
+  disk.fills = null;
+  await assertRejects(() => disk.loans.withRoom(startThat(null), { isStart: true }), DiskFullError);
+  tries = 0;
+  await disk.loans.withRoom(startThat("bytes"), { isStart: true });
+  assertEquals(tries, 2);
+});
+
 diskTest("a thaw that has failed is repeated, although no other step follows", async (disk) => {
   await disk.loans.withRoom(async () => disk.failingThaws = 1);
   assertEquals(disk.isFrozen, true);
