@@ -87,6 +87,10 @@ export class DeadContainers {
     if (!Pid || !ConmonPid || !isProcessGone(Pid) || !isProcessGone(ConmonPid)) return false;
     if (Status !== "running") return Status === "stopping";
     if (await this.#hasProcesses(id, signal)) return false;
+    // Seen from another PID namespace, conmon always seems gone, so the container may have ended normally just now. A stop
+    // would then cancel its restart.
+    const latest = await inspect();
+    if (latest !== null && (latest.State.Status !== "running" || latest.State.Pid !== Pid)) return false;
     // The container's monitor process, conmon, is gone too, so only a stop request makes Podman notice the exit. Podman
     // 5 then records the exit, although it answers with an error.
     const stop = {

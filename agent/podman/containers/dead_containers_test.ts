@@ -26,6 +26,10 @@ const CASES: Readonly<Record<string, Case>> = {
   "conmon is gone on Podman 5": { effects: { stop: { State: "exited", Pid: 0, ExitCode: -1 } }, expected: "exited -1" },
   "conmon is gone on Podman 4": { effects: { stop: { State: "stopping" } }, expected: "exited 137 stuck" },
   "it runs in another PID namespace": { top: '{"Processes":[["1"]]}', expected: "running 0" },
+  "Podman has just restarted it in another PID namespace": {
+    effects: { top: { Pid: GONE + 1 }, stop: { State: "exited", Pid: 0 } },
+    expected: "running 0",
+  },
 };
 
 for (const [condition, given] of Object.entries(CASES)) {
