@@ -232,7 +232,10 @@ export class RestartCounts {
       watched.routineLengthS = runLengthS(watched.observation.container, observation.container);
     } else if (exits > 0) watched.routineLengthS = undefined;
     const crashes = observation.isExcused ? 0 : unexpected;
-    const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
+    // A crash loop on a busy device slows Podman down, so that the polls themselves can be further apart than the gap.
+    // If the container is down yet again, the average gap between its restarts decides.
+    const gaps = observation.isDown ? Math.max(1, starts.byPodman) : 1;
+    const isClose = nowMs - watched.restartedMs <= gaps * LOOP_GAP_MS;
     const { exitCode, startedAtS } = observation.container;
     if (observation.isDown && crashes > 0 && !STOPPED_EXIT_CODES.includes(exitCode)) watched.failedRunS = startedAtS;
     const hasExcusedExit = unexpected > 0 && observation.isExcused;

@@ -120,6 +120,20 @@ test("a container that runs for 20 s between crashes is not stopped", {}, async 
   assertEquals(await stopsWhile(world, 300, () => void (second++ % 20 === 0 && world.engine.restart(id))), []);
 });
 
+test("a crash loop backs off although Podman needs 15 s for each listing", {}, async (world, id) => {
+  let hasStopped = false;
+  world.engine.before = async (_, what) => {
+    if (what.startsWith("stop ")) hasStopped = true;
+    if (what !== "list" || hasStopped) return;
+    await world.clock.sleep(15_000);
+    // Podman answers between two runs, because it locks the container while it restarts it.
+    world.engine.restart(id, 10);
+    world.engine.exit(id, 1);
+  };
+  world.life.loop.wake();
+  await world.until("the stop", () => hasStopped, 120_000);
+});
+
 test("a backoff does not keep a crashing change from being taken back", {}, async (world) => {
   world.desire([entryOf(1, [containerOf("app", { env: { BAD: "1" } })], 2)]);
   await world.clock.advance(20_000);
