@@ -10,7 +10,8 @@ Deno.test("a backup that is too new for the server, or of another fleet, is refu
     const restore = [...install, "--restore", world.path("backup")];
     const before = await world.tree();
     await writeBackup(world, "backup", "NATSARC1");
-    await refuses(world, restore, 1, "needs nats-server 2.15 or newer, and this server is 2.10.27; name the release's");
+    const refusal = "needs nats-server 2.15 or newer, and this server is 2.10.27; name the release folder's";
+    await refuses(world, restore, 1, refusal);
     assertEquals(await world.tree(), before);
 
     await world.write(world.path("backup/keys/ca/key.pem"), "another key");
