@@ -85,8 +85,8 @@ filter_hosts() {
 
 state=$(cat)
 case $state in
-  # Podman records a start only after the hook's second run. On a full disk, the running container could meanwhile take
-  # the space that Podman needs for that record, so the second run does not make Podman wait.
+  # With crun, Podman records a start only after the hook's second run. On a full disk, the running container could
+  # meanwhile take the space that Podman needs for that record, so the second run does not make Podman wait.
   *'"status":"running"'*)
     # The runtime may also wait until the hook's output is closed.
     exec >/dev/null 2>&1
