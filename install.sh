@@ -16,7 +16,7 @@ checkout=$(dirname -- "$(readlink -f -- "$0")")
 # When piped, $0 is the shell, and we would run whatever is in the current directory.
 case $-/${0##*/} in *[cs]*/* | */sh | */*[!.]sh) checkout='' ;; esac
 if [ -z "$checkout" ] || [ ! -d "$checkout/deploy/installer" ]; then
-  echo "install.sh: this copy is from a checkout, and runs only as a file beside its deploy/installer/;" \
+  echo "install.sh: this copy is from a clone, and runs only as a file beside its deploy/installer/;" \
     "use the install.sh of a release folder, which ./dev build makes" >&2
   exit 1
 fi

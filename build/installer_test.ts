@@ -11,7 +11,7 @@ const SCRIPT = join(REPOSITORY_ROOT, "install.sh");
 const REFUSED = {
   code: 1,
   out: "",
-  err: "install.sh: this copy is from a checkout, and runs only as a file beside its deploy/installer/; " +
+  err: "install.sh: this copy is from a clone, and runs only as a file beside its deploy/installer/; " +
     "use the install.sh of a release folder, which ./dev build makes\n",
 };
 

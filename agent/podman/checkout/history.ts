@@ -4,7 +4,8 @@
  * The files of this folder use these terms:
  *
  * - A *release* is one version of an application, and *ships* files into a volume. Its *tree* lists each file's
- *   *version*, which is a digest and a mode. Releases with the same files have the same tree.
+ *   *version*, which is a digest and a mode. Releases with the same files have the same tree. The manual calls such a
+ *   release a version, and keeps the word for the agent.
  * - A *checkout* brings a volume from one tree to another.
  * - To change a path, a checkout first *displaces* what is there: it moves that content out of the containers' sight.
  *   Displaced content is an *original* if one of the two trees ships it, and otherwise an *edit*.

@@ -24,7 +24,7 @@ import type { Scenario } from "../scenario.ts";
 
 const EXAMPLE_DEVICE_ID = "edge-7k2m9x4qa1bc";
 /** What the page's output shows of the machine and the version that it was taken from. */
-const EXAMPLE_VALUES = new RegExp(`${EXAMPLE_DEVICE_ID}|x86_64|0\\.3\\.0`, "g");
+const EXAMPLE_VALUES = new RegExp(`${EXAMPLE_DEVICE_ID}|x86_64|0\\.5\\.0`, "g");
 const NEXT_VERSION = "0.5.1-test";
 /** The lab's image has these packages, so the device has to lose them first. */
 const PODMAN_PACKAGES = ["podman", "uidmap", "catatonit", "aardvark-dns", "slirp4netns", "passt"];
@@ -107,7 +107,7 @@ async function followGuide(lab: LabFleet, form: BinaryForm): Promise<void> {
     return { commands: commands.replace(EXAMPLE_DEVICE_ID, deviceId), shown: shown.replaceAll(EXAMPLE_VALUES, "…") };
   };
   const env = form === "compiled" ? buildEnvironment(await labToolchain(() => {})) : await offlineCompiler(builds);
-  // The added options spare the checkout's own dist/, and the minutes that emulating another architecture takes.
+  // The added options spare the clone's own dist/, and the minutes that emulating another architecture takes.
   const build = (name: string) => {
     const command = `${next("build machine").commands.trim()} --out ${builds}/${name} --arch ${Deno.build.arch}`;
     return runProgram("sh", ["-c", command], { cwd: REPOSITORY_ROOT, env });
