@@ -152,13 +152,24 @@ export class ReserveLoans implements AsyncDisposable {
   async #borrow(terms: LoanTerms, freezeMs: number): Promise<AsyncDisposable | undefined> {
     if (!await this.#mutex.runExclusive(() => this.#lend(terms))) return undefined;
     const ended = new AbortController();
-    const thaw = () => this.#mutex.runExclusive(() => this.#thaw());
-    this.#options.clock.sleep(freezeMs, ended.signal).then(thaw, () => {});
+    void this.#thawEvery(freezeMs, ended.signal);
     const end = () => {
       ended.abort();
       return this.#mutex.runExclusive(() => this.#takeBack());
     };
     return { [Symbol.asyncDispose]: end };
+  }
+
+  /**
+   * Thaws the containers at intervals, until `ended` aborts. One thaw is not enough for an operation that waits for a
+   * frozen container: the thaw can fail, and an overlapping loan can freeze the containers again.
+   */
+  async #thawEvery(intervalMs: number, ended: AbortSignal): Promise<void> {
+    while (true) {
+      await this.#options.clock.sleep(intervalMs, ended).catch(() => {});
+      if (ended.aborted) return;
+      await this.#mutex.runExclusive(() => this.#thaw());
+    }
   }
 
   /** Runs `step` without freeing any space. If Podman refuses it and the disk is full, retries with reserved space. */

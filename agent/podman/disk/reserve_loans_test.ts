@@ -120,6 +120,27 @@ diskTest(
     }),
 );
 
+diskTest("containers that later steps have frozen again resume while a step still hangs", async (disk) => {
+  await disk.loans.withRoom(async () => {
+    await disk.clock.advance(FREEZE_MAX_MS);
+    assertEquals([disk.isFrozen, disk.free().bytes], [false, 0]);
+    for (let steps = 0; steps < 9; steps++) await disk.loans.withRoom(async () => assert(disk.isFrozen));
+    await disk.clock.advance(FREEZE_MAX_MS);
+    assertEquals([disk.isFrozen, disk.free().bytes], [false, 0]);
+  });
+  // The application has taken the lent room at each of the two thaws, and not after each step.
+  assertEquals((await disk.reserve.measure()).bytes, RESERVE.bytes - 2 * STEP_ROOM.bytes);
+});
+
+diskTest("a thaw that has failed is repeated while a step hangs", (disk) =>
+  disk.loans.withRoom(async () => {
+    disk.failingThaws = 1;
+    await disk.clock.advance(FREEZE_MAX_MS);
+    assertEquals(disk.isFrozen, true);
+    await disk.clock.advance(FREEZE_MAX_MS);
+    assertEquals(disk.isFrozen, false);
+  }));
+
 diskTest(
   "a step is tried again if it has waited for a frozen container, which has then taken its room",
   async (disk) => {
