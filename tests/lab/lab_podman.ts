@@ -7,6 +7,7 @@
 import { LABELS } from "../../agent/workloads/container_labels.ts";
 import { ImageRegistry } from "../../testing/servers/podman/image_registry.ts";
 import type { RealRegistry } from "../../testing/servers/podman/real_registry.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import type { Device } from "./device.ts";
 import type { LabFleet } from "./lab_fleet.ts";
 import { CONTAINER_STORAGE } from "./lab_image.ts";
@@ -78,6 +79,25 @@ export async function importAppImage(device: Device): Promise<void> {
   await askPodman(device, `POST /libpod/images/import?reference=${APP_IMAGE}`, "/root/app.tar");
   // A virtual machine has Podman's default storage, on its only file system.
   await device.sh(`if [ -d ${PODMAN_STORAGE} ]; then sync -f ${PODMAN_STORAGE}; else sync; fi`);
+}
+
+/**
+ * Stops or restarts Podman's service, and waits until its earlier processes have ended.
+ *
+ * A service that had to create the user namespace runs in a child process. systemd signals only the parent, which may
+ * exit before it has passed the signal on. The child then answers with its old settings until it is idle, which the
+ * lab's frequent polls prevent.
+ */
+export async function endPodmanService(device: Device, verb: "stop" | "restart"): Promise<void> {
+  const listProcesses = async () => {
+    const paths = await device.sh("grep -lasP '\\x00system\\x00service\\x00' /proc/[0-9]*/cmdline || :");
+    return paths.match(/\d+/g) ?? [];
+  };
+  const earlier = new Set(await listProcesses());
+  const listSurvivors = async () => (await listProcesses()).filter((pid) => earlier.has(pid));
+  await device.sh(`systemctl --user -M fleet-agent@ ${verb} podman.service`);
+  for (const pid of await listSurvivors()) await device.exec(["sh", "-c", `kill ${pid}`]);
+  await waitUntil("Podman's earlier service to end", async () => (await listSurvivors()).length === 0, 60_000, 200);
 }
 
 /** Starts a registry on this machine that the device's Podman trusts. */

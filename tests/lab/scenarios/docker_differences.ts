@@ -12,7 +12,7 @@ import { RealRegistry } from "../../../testing/servers/podman/real_registry.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
-import { appLayer, askPodman, importAppImage, podmanSocket, trustRegistry } from "../lab_podman.ts";
+import { appLayer, askPodman, endPodmanService, importAppImage, podmanSocket, trustRegistry } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
@@ -138,14 +138,15 @@ async function checkHighOwners(lab: LabFleet): Promise<void> {
   await deploy(lab, 3, await publish("app:1"));
   assertEquals(await inside(device, "app", "stat -c %u /index.js"), "0");
 
-  const restartPodman = "systemctl --user -M fleet-agent@ restart podman.service";
   const setting = '[storage.options.overlay]\\nignore_chown_errors = "false"\\n';
-  await device.sh(`printf '${setting}' >>/etc/containers/storage.conf; ${restartPodman}`);
+  await device.sh(`printf '${setting}' >>/etc/containers/storage.conf`);
+  await endPodmanService(device, "restart");
   const refused = await publish("app:2");
   const bytesBefore = registry.link.sentBytes;
   const status = await deploy(lab, 4, refused, "failed ImageUnavailable");
   assertMatch(status?.error ?? "", /\/index\.js has the owner 1500000:0.* chown /);
-  await device.sh(`sed -i /ignore_chown_errors/d /etc/containers/storage.conf; ${restartPodman}`);
+  await device.sh("sed -i /ignore_chown_errors/d /etc/containers/storage.conf");
+  await endPodmanService(device, "restart");
   await deploy(lab, 5, refused);
   assertLess(registry.link.sentBytes - bytesBefore, 1.5 * LAYER_BYTES);
 }

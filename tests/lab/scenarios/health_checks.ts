@@ -11,7 +11,7 @@ import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { CheckedContainer } from "../checked_container.ts";
 import { countWrites } from "../disk_writes/write_counter.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
-import { askPodman } from "../lab_podman.ts";
+import { askPodman, endPodmanService } from "../lab_podman.ts";
 import { withPackages } from "../package_lab.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
@@ -121,7 +121,7 @@ const fromInstaller: Scenario = {
     await lab.makeRelease(TODAY);
     assertEquals((await lab.installAgain("", TODAY)).code, 0);
     // Podman's service takes new settings once it has been idle, which the lab's frequent polls prevent.
-    await device.sh(`${SYSTEMCTL} restart podman.service`);
+    await endPodmanService(device, "restart");
     await assertQuiet(lab, app);
     assertEquals(await app.sh("cat process"), underPodman);
     assertEquals(await device.sh("systemctl start user@0; find /run/user/0/systemd -name 'harmony-fleet*'"), "");

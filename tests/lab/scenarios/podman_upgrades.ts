@@ -9,7 +9,7 @@ import { containerOf, entryDocument } from "../../../testing/samples/workload_sa
 import { waitUntil } from "../../../testing/wait_until.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID } from "../lab_fleet.ts";
-import { askPodman, importAppImage, podmanSocket } from "../lab_podman.ts";
+import { askPodman, endPodmanService, importAppImage, podmanSocket } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { NEXT_DEBIAN } from "./next_debian.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
@@ -18,7 +18,6 @@ import { UPGRADE_TRIAL } from "./upgrade_trial.ts";
 import { UPGRADE_TRIAL_COST } from "./upgrade_trial_cost.ts";
 
 const WAIT_MS = 120_000;
-const USER_SYSTEMCTL = "systemctl --user -M fleet-agent@";
 
 async function inContainer(device: Device, name: string, script: string): Promise<string> {
   const podman = ["podman", "--url", `unix://${await podmanSocket(device)}`];
@@ -31,8 +30,8 @@ const brokenPodman: Scenario = {
   options: WORKLOAD_OPTIONS,
   async run({ device, fleet }) {
     await importAppImage(device);
-    await device.sh(`mv /usr/bin/podman /usr/bin/podman.away; cp /bin/false /usr/bin/podman
-      ${USER_SYSTEMCTL} stop podman.service`);
+    await device.sh("mv /usr/bin/podman /usr/bin/podman.away; cp /bin/false /usr/bin/podman");
+    await endPodmanService(device, "stop");
     const failures = async () =>
       Number(await device.sh("journalctl -q _UID=$(id -u fleet-agent) | grep -c 'podman.service: Failed' || :"));
     await waitUntil("Podman to fail again and again", async () => await failures() >= 3, WAIT_MS, 500);
