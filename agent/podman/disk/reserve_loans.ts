@@ -56,6 +56,12 @@ export interface LoanTerms {
 /** Runs `step`. If the disk is full, some of the agent's reserved disk space is freed for the duration of the step. */
 export type WithRoom = <T>(step: () => Promise<T>, terms?: LoanTerms) => Promise<T>;
 
+/** One operation's use of the reserved space. */
+interface Loan {
+  /** Whether the containers have resumed during the loan, and so may have used up its space. */
+  hasThawedEarly: boolean;
+}
+
 interface ReserveLoansOptions {
   readonly reserve: DiskReserve;
   readonly freezer: ContainerFreezer;
@@ -70,7 +76,7 @@ export class ReserveLoans implements AsyncDisposable {
    * run outside this lock, so they may overlap or be nested.
    */
   readonly #mutex = new Mutex();
-  #borrowers = 0;
+  readonly #loans = new Set<Loan>();
   /** How much disk space to leave free when the reserve is refilled. That happens once no operation is using it. */
   #leftFree = NO_ROOM;
   /**
@@ -86,7 +92,7 @@ export class ReserveLoans implements AsyncDisposable {
   }
 
   get isDiskFull(): boolean {
-    return this.#borrowers > 0 || isFull(this.#options.reserve.free());
+    return this.#loans.size > 0 || isFull(this.#options.reserve.free());
   }
 
   /**
@@ -110,7 +116,7 @@ export class ReserveLoans implements AsyncDisposable {
    */
   retryThaw(): Promise<void> {
     return this.#mutex.runExclusive(async () => {
-      if (this.#borrowers === 0) await this.#thaw();
+      if (this.#loans.size === 0) await this.#thaw();
     });
   }
 
@@ -138,8 +144,7 @@ export class ReserveLoans implements AsyncDisposable {
         return result;
       } catch (error) {
         if (loan !== undefined && terms.leavesRoom === "on-failure") this.#leftFree = STEP_ROOM;
-        const hasThawedEarly = loan !== undefined && this.#thawTriesLeft < THAW_TRIES_MAX;
-        const mayHaveLostRoom = hasThawedEarly || (terms.isStart && this.isDiskFull);
+        const mayHaveLostRoom = loan?.hasThawedEarly || (terms.isStart && this.isDiskFull);
         if (!mayHaveLostRoom || !isOtherRefusal(error) || tries === TRIES_MAX) throw error;
       }
     }
@@ -149,15 +154,16 @@ export class ReserveLoans implements AsyncDisposable {
    * Begins a loan, which ends when it is disposed. The containers resume after `freezeMs` even if the loan goes on.
    * Returns undefined if no space was freed.
    */
-  async #borrow(terms: LoanTerms, freezeMs: number): Promise<AsyncDisposable | undefined> {
-    if (!await this.#mutex.runExclusive(() => this.#lend(terms))) return undefined;
+  async #borrow(terms: LoanTerms, freezeMs: number): Promise<Loan & AsyncDisposable | undefined> {
+    const loan = await this.#mutex.runExclusive(() => this.#lend(terms));
+    if (loan === undefined) return undefined;
     const ended = new AbortController();
     void this.#thawEvery(freezeMs, ended.signal);
     const end = () => {
       ended.abort();
-      return this.#mutex.runExclusive(() => this.#takeBack());
+      return this.#mutex.runExclusive(() => this.#takeBack(loan));
     };
-    return { [Symbol.asyncDispose]: end };
+    return Object.assign(loan, { [Symbol.asyncDispose]: end });
   }
 
   /**
@@ -185,24 +191,27 @@ export class ReserveLoans implements AsyncDisposable {
   /**
    * Freezes the containers and frees part of the reserve, if the disk is full and enough reserved space is left.
    *
-   * @returns whether space was freed
+   * @returns the new loan, or undefined if no space was freed
    */
-  async #lend({ isRoutine, room = STEP_ROOM }: LoanTerms): Promise<boolean> {
+  async #lend({ isRoutine, room = STEP_ROOM }: LoanTerms): Promise<Loan | undefined> {
     const { freezer, log, reserve } = this.#options;
-    if (this.#borrowers === 0) await this.#thaw();
+    if (this.#loans.size === 0) await this.#thaw();
     const kept = isRoutine ? HALF_RESERVE : NO_ROOM;
-    if (this.#isDisposed || !await this.wouldLend(kept, room)) return false;
+    if (this.#isDisposed || !await this.wouldLend(kept, room)) return undefined;
     log.state("reserve", "the disk is full, so Podman gets reserved space while the containers pause", {}, "warn");
     this.#hasLent = true;
     this.#thawTriesLeft = THAW_TRIES_MAX;
     await freezer.freeze();
-    if (this.#borrowers++ === 0) this.#leftFree = reserve.free();
+    if (this.#loans.size === 0) this.#leftFree = reserve.free();
+    const loan: Loan = { hasThawedEarly: false };
+    this.#loans.add(loan);
     await reserve.shrink(room, kept);
-    return true;
+    return loan;
   }
 
-  async #takeBack(): Promise<void> {
-    if (--this.#borrowers > 0) return;
+  async #takeBack(loan: Loan): Promise<void> {
+    this.#loans.delete(loan);
+    if (this.#loans.size > 0) return;
     await this.#options.reserve.grow(this.#leftFree);
     await this.#thaw();
   }
@@ -210,6 +219,7 @@ export class ReserveLoans implements AsyncDisposable {
   async #thaw(): Promise<void> {
     if (this.#thawTriesLeft === 0) return;
     this.#thawTriesLeft--;
+    for (const loan of this.#loans) loan.hasThawedEarly = true;
     if (await this.#options.freezer.thaw()) this.#thawTriesLeft = 0;
   }
 }

@@ -153,6 +153,20 @@ diskTest(
   },
 );
 
+diskTest(
+  "a step that has lost its room is tried again, although a later step has frozen the containers",
+  async (disk) => {
+    let tries = 0;
+    await disk.loans.withRoom(async () => {
+      if (++tries > 1) return;
+      await disk.clock.advance(FREEZE_MAX_MS);
+      await disk.loans.withRoom(async () => {});
+      throw new DiskFullError("Cannot stop app: database or disk is full");
+    });
+    assertEquals(tries, 2);
+  },
+);
+
 diskTest("a refused start gets three tries with new room, and any other quick step only one", async (disk) => {
   const roomOfEachTry = async (terms: LoanTerms) => {
     const rooms: number[] = [];
