@@ -27,7 +27,8 @@ export const FREEZE_MAX_MS = 5_000;
  */
 const TRIES_MAX = 3;
 /**
- * The maximum number of tries to unfreeze the containers. On a machine that cannot freeze containers, every try fails.
+ * The maximum number of tries to unfreeze the containers after the last loan has ended. On a machine that cannot freeze
+ * containers, every try fails.
  */
 export const THAW_TRIES_MAX = 10;
 const HALF_RESERVE: Room = { bytes: RESERVE.bytes / 2, inodes: RESERVE.inodes / 2 };
@@ -58,8 +59,10 @@ export type WithRoom = <T>(step: () => Promise<T>, terms?: LoanTerms) => Promise
 
 /** One operation's use of the reserved space. */
 interface Loan {
-  /** Whether the containers have resumed during the loan, and so may have used up its space. */
+  /** Whether the containers may have resumed during the loan, and used up its space. */
   hasThawedEarly: boolean;
+  /** Set until a retry has had its longer freeze, which the timers of other loans must not cut short. */
+  holdsFreeze: boolean;
 }
 
 interface ReserveLoansOptions {
@@ -137,7 +140,7 @@ export class ReserveLoans implements AsyncDisposable {
    */
   async withRoom<T>(step: () => Promise<T>, terms: LoanTerms = {}): Promise<T> {
     for (let tries = 1;; tries++) {
-      await using loan = await this.#borrow(terms, tries * FREEZE_MAX_MS);
+      await using loan = await this.#borrow(terms, tries);
       try {
         const result = await step();
         if (loan !== undefined && terms.leavesRoom === "on-success") this.#leftFree = STEP_ROOM;
@@ -151,14 +154,15 @@ export class ReserveLoans implements AsyncDisposable {
   }
 
   /**
-   * Begins a loan, which ends when it is disposed. The containers resume after `freezeMs` even if the loan goes on.
-   * Returns undefined if no space was freed.
+   * Begins a loan, which ends when it is disposed. The containers resume after a time that grows with `tries`, even
+   * if the loan goes on. Returns undefined if no space was freed.
    */
-  async #borrow(terms: LoanTerms, freezeMs: number): Promise<Loan & AsyncDisposable | undefined> {
+  async #borrow(terms: LoanTerms, tries: number): Promise<Loan & AsyncDisposable | undefined> {
     const loan = await this.#mutex.runExclusive(() => this.#lend(terms));
     if (loan === undefined) return undefined;
+    loan.holdsFreeze = tries > 1;
     const ended = new AbortController();
-    void this.#thawEvery(freezeMs, ended.signal);
+    void this.#thawEvery(tries * FREEZE_MAX_MS, loan, ended.signal);
     const end = () => {
       ended.abort();
       return this.#mutex.runExclusive(() => this.#takeBack(loan));
@@ -170,11 +174,14 @@ export class ReserveLoans implements AsyncDisposable {
    * Thaws the containers at intervals, until `ended` aborts. One thaw is not enough for an operation that waits for a
    * frozen container: the thaw can fail, and an overlapping loan can freeze the containers again.
    */
-  async #thawEvery(intervalMs: number, ended: AbortSignal): Promise<void> {
+  async #thawEvery(intervalMs: number, loan: Loan, ended: AbortSignal): Promise<void> {
     while (true) {
       await this.#options.clock.sleep(intervalMs, ended).catch(() => {});
       if (ended.aborted) return;
-      await this.#mutex.runExclusive(() => this.#thaw());
+      loan.holdsFreeze = false;
+      await this.#mutex.runExclusive(async () => {
+        if (![...this.#loans].some((other) => other.holdsFreeze)) await this.#thaw();
+      });
     }
   }
 
@@ -203,7 +210,7 @@ export class ReserveLoans implements AsyncDisposable {
     this.#thawTriesLeft = THAW_TRIES_MAX;
     await freezer.freeze();
     if (this.#loans.size === 0) this.#leftFree = reserve.free();
-    const loan: Loan = { hasThawedEarly: false };
+    const loan: Loan = { hasThawedEarly: false, holdsFreeze: false };
     this.#loans.add(loan);
     await reserve.shrink(room, kept);
     return loan;
@@ -218,7 +225,7 @@ export class ReserveLoans implements AsyncDisposable {
 
   async #thaw(): Promise<void> {
     if (this.#thawTriesLeft === 0) return;
-    this.#thawTriesLeft--;
+    if (this.#loans.size === 0) this.#thawTriesLeft--;
     for (const loan of this.#loans) loan.hasThawedEarly = true;
     if (await this.#options.freezer.thaw()) this.#thawTriesLeft = 0;
   }

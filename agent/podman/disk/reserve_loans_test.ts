@@ -134,9 +134,9 @@ diskTest("containers that later steps have frozen again resume while a step stil
 
 diskTest("a thaw that has failed is repeated while a step hangs", (disk) =>
   disk.loans.withRoom(async () => {
-    disk.failingThaws = 1;
-    await disk.clock.advance(FREEZE_MAX_MS);
-    assertEquals(disk.isFrozen, true);
+    disk.failingThaws = THAW_TRIES_MAX;
+    for (let thaws = 0; thaws < THAW_TRIES_MAX; thaws++) await disk.clock.advance(FREEZE_MAX_MS);
+    assertEquals([disk.failingThaws, disk.isFrozen], [0, true]);
     await disk.clock.advance(FREEZE_MAX_MS);
     assertEquals(disk.isFrozen, false);
   }));
@@ -166,6 +166,26 @@ diskTest(
     assertEquals(tries, 2);
   },
 );
+
+diskTest("a second try keeps its longer freeze beside a step that hangs", (disk) =>
+  disk.loans.withRoom(async () => {
+    let tries = 0;
+    await disk.loans.withRoom(async () => {
+      tries++;
+      await disk.clock.advance(2 * FREEZE_MAX_MS - 1);
+      if (disk.free().bytes === 0) throw new DiskFullError("Cannot create app: no space left on device");
+      await disk.clock.advance(1);
+      assertEquals([tries, disk.isFrozen], [2, false]);
+    });
+  }));
+
+diskTest("a quick step gets no second try for a thaw that came before it", (disk) =>
+  disk.loans.withRoom(async () => {
+    await disk.clock.advance(FREEZE_MAX_MS);
+    let tries = 0;
+    const step = () => Promise.reject(new DiskFullError(`Refused in try ${++tries}`));
+    await assertRejects(() => disk.loans.withRoom(step), DiskFullError, "try 1");
+  }));
 
 diskTest("a refused start gets three tries with new room, and any other quick step only one", async (disk) => {
   const roomOfEachTry = async (terms: LoanTerms) => {
