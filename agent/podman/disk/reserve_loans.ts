@@ -17,8 +17,9 @@ import { isOtherRefusal } from "../engine_error.ts";
 
 /**
  * The longest time that containers stay frozen while a Podman operation uses reserved disk space, in ms. The second try
- * gets twice this time, and so on. The limit breaks a deadlock: a health check in a frozen container holds Podman's
- * lock on that container, and the operation could be waiting for that lock.
+ * gets twice this time, and so on. An overlapping retry can extend it to {@link SHARED_FREEZE_MAX_MS}. The limit breaks
+ * a deadlock: a health check in a frozen container holds Podman's lock on that container, and the operation could be
+ * waiting for that lock.
  */
 export const FREEZE_MAX_MS = 5_000;
 /**
@@ -26,6 +27,8 @@ export const FREEZE_MAX_MS = 5_000;
  * and use up the freed space. Each retry keeps them frozen for longer.
  */
 const TRIES_MAX = 3;
+/** The longest time that containers stay frozen without a break, in ms, however many loans overlap. */
+const SHARED_FREEZE_MAX_MS = TRIES_MAX * FREEZE_MAX_MS;
 /**
  * The maximum number of tries to unfreeze the containers after the last loan has ended. On a machine that cannot freeze
  * containers, every try fails.
@@ -87,6 +90,8 @@ export class ReserveLoans implements AsyncDisposable {
    * previous agent process may have died while they were frozen.
    */
   #thawTriesLeft = 1;
+  /** Cancels the timer that enforces {@link SHARED_FREEZE_MAX_MS}. It is set from a freeze until the next thaw. */
+  #freezeLimit: AbortController | undefined;
   #hasLent = false;
   #isDisposed = false;
 
@@ -158,9 +163,8 @@ export class ReserveLoans implements AsyncDisposable {
    * if the loan goes on. Returns undefined if no space was freed.
    */
   async #borrow(terms: LoanTerms, tries: number): Promise<Loan & AsyncDisposable | undefined> {
-    const loan = await this.#mutex.runExclusive(() => this.#lend(terms));
+    const loan = await this.#mutex.runExclusive(() => this.#lend(terms, tries));
     if (loan === undefined) return undefined;
-    loan.holdsFreeze = tries > 1;
     const ended = new AbortController();
     void this.#thawEvery(tries * FREEZE_MAX_MS, loan, ended.signal);
     const end = () => {
@@ -185,6 +189,18 @@ export class ReserveLoans implements AsyncDisposable {
     }
   }
 
+  /** Thaws the containers at the shared limit, even if a retry holds the freeze. A running limit is not extended. */
+  #limitFreeze(): void {
+    if (this.#freezeLimit !== undefined) return;
+    this.#freezeLimit = new AbortController();
+    const { signal } = this.#freezeLimit;
+    const thaw = () =>
+      this.#mutex.runExclusive(async () => {
+        if (!signal.aborted) await this.#thaw();
+      });
+    this.#options.clock.sleep(SHARED_FREEZE_MAX_MS, signal).then(thaw, () => {});
+  }
+
   /** Runs `step` without freeing any space. If Podman refuses it and the disk is full, retries with reserved space. */
   async retryWithRoom<T>(step: () => Promise<T>, terms?: LoanTerms): Promise<T> {
     try {
@@ -200,7 +216,7 @@ export class ReserveLoans implements AsyncDisposable {
    *
    * @returns the new loan, or undefined if no space was freed
    */
-  async #lend({ isRoutine, room = STEP_ROOM }: LoanTerms): Promise<Loan | undefined> {
+  async #lend({ isRoutine, room = STEP_ROOM }: LoanTerms, tries: number): Promise<Loan | undefined> {
     const { freezer, log, reserve } = this.#options;
     if (this.#loans.size === 0) await this.#thaw();
     const kept = isRoutine ? HALF_RESERVE : NO_ROOM;
@@ -209,8 +225,9 @@ export class ReserveLoans implements AsyncDisposable {
     this.#hasLent = true;
     this.#thawTriesLeft = THAW_TRIES_MAX;
     await freezer.freeze();
+    this.#limitFreeze();
     if (this.#loans.size === 0) this.#leftFree = reserve.free();
-    const loan: Loan = { hasThawedEarly: false, holdsFreeze: false };
+    const loan: Loan = { hasThawedEarly: false, holdsFreeze: tries > 1 };
     this.#loans.add(loan);
     await reserve.shrink(room, kept);
     return loan;
@@ -224,6 +241,8 @@ export class ReserveLoans implements AsyncDisposable {
   }
 
   async #thaw(): Promise<void> {
+    this.#freezeLimit?.abort();
+    this.#freezeLimit = undefined;
     if (this.#thawTriesLeft === 0) return;
     if (this.#loans.size === 0) this.#thawTriesLeft--;
     for (const loan of this.#loans) loan.hasThawedEarly = true;

@@ -56,6 +56,7 @@ function diskTest(name: string, story: (disk: Disk) => Promise<void>): void {
       disk.fills = "bytes";
       await story(disk);
       assert(!disk.isFrozen, "the containers are left frozen");
+      assertEquals(disk.clock.sleeping, 0, "a timer is left running");
     }));
 }
 
@@ -178,6 +179,48 @@ diskTest("a second try keeps its longer freeze beside a step that hangs", (disk)
       assertEquals([tries, disk.isFrozen], [2, false]);
     });
   }));
+
+/** Begins a start that Podman refuses once, and whose second try hangs. Returns the function that ends that try. */
+async function hangInSecondTry(disk: Disk): Promise<() => Promise<void>> {
+  const begun = Promise.withResolvers<void>();
+  const ended = Promise.withResolvers<void>();
+  let tries = 0;
+  const start = disk.loans.withRoom(async () => {
+    if (++tries === 1) throw new DiskFullError("Cannot start app: database or disk is full");
+    begun.resolve();
+    await ended.promise;
+  }, { isStart: true });
+  await begun.promise;
+  return () => {
+    ended.resolve();
+    return start;
+  };
+}
+
+diskTest("a third try that hangs gets its thaw, although a short retry runs at that moment", async (disk) => {
+  let tries = 0;
+  await disk.loans.withRoom(async () => {
+    if (++tries < 3) throw new DiskFullError("Cannot start app: database or disk is full");
+    await disk.clock.advance(3 * FREEZE_MAX_MS - 500);
+    const endRetry = await hangInSecondTry(disk);
+    assertEquals(disk.isFrozen, true);
+    await disk.clock.advance(1_000);
+    await endRetry();
+    assertEquals(disk.isFrozen, false);
+  }, { isStart: true });
+});
+
+diskTest("retries that overlap keep the containers frozen no longer than one third try", async (disk) => {
+  const endFirst = await hangInSecondTry(disk);
+  await disk.clock.advance(2 * FREEZE_MAX_MS - 1_000);
+  const endSecond = await hangInSecondTry(disk);
+  await disk.clock.advance(FREEZE_MAX_MS + 999);
+  assertEquals(disk.isFrozen, true);
+  await disk.clock.advance(1);
+  assertEquals(disk.isFrozen, false);
+  await endFirst();
+  await endSecond();
+});
 
 diskTest("a quick step gets no second try for a thaw that came before it", (disk) =>
   disk.loans.withRoom(async () => {

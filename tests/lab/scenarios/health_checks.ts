@@ -120,7 +120,6 @@ const fromInstaller: Scenario = {
 
     await lab.makeRelease(TODAY);
     assertEquals((await lab.installAgain("", TODAY)).code, 0);
-    // Podman's service takes new settings once it has been idle, which the lab's frequent polls prevent.
     await endPodmanService(device, "restart");
     await assertQuiet(lab, app);
     assertEquals(await app.sh("cat process"), underPodman);
