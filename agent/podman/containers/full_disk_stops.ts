@@ -71,7 +71,8 @@ export class FullDiskStops {
 
   /** Sends the stop request, and returns its pending answer as soon as Podman has recorded the stop. */
   async #begin(id: string, stopTimeoutS: number): Promise<{ answer: Promise<unknown> }> {
-    // Podman's timer runs while the container is frozen.
+    // Podman's timer runs while the container is frozen. Another step's retry can prolong the freeze, but a stop that
+    // allowed for that too could outlast the agent's drain.
     const query = { timeout: String(stopTimeoutS + FREEZE_MAX_MS / 1_000) };
     const answer = this.#api.expect({ ...stopRequest(id), query }, [204, 304, 404]);
     let isAnswered = false;
