@@ -182,14 +182,18 @@ as_agent() {
 # Whether install.sh has enabled Podman's socket for the agent's user, and Podman is still installed.
 has_podman() { [ -e /var/lib/harmony-fleet/home/.config/systemd/user/sockets.target.wants/podman.socket ]; }
 
+# Returns once the user's service manager takes commands. It may still be starting containers.
+start_user_manager() { bounded systemctl start "user@$(id -u "$ACCOUNT").service"; }
+
 # Starts Podman's service anew from the present files, and asks it for its version. Containers keep running.
 restart_podman() {
-  # The user's service manager may still be starting.
-  bounded systemctl start "user@$(id -u "$ACCOUNT").service" || return
+  start_user_manager || return
   # This unit can restore the log level only while the generator's files are loaded.
   as_agent systemctl --user stop fleet-log-level.service 2>/dev/null || :
   as_agent systemctl --user daemon-reload || return
   as_agent systemctl --user reset-failed || :
+  # systemd closes this socket if a bad file has kept the user's bus from starting, and no container starts without it.
+  as_agent systemctl --user start dbus.socket || :
   as_agent systemctl --user restart podman.service || return
   as_agent podman --remote --url "unix://$(user_folder)/podman/podman.sock" version >/dev/null
 }
@@ -198,6 +202,8 @@ restart_podman() {
 try_podman() {
   has_podman || return 0
   blame 'Podman does not answer with its files; see journalctl _SYSTEMD_USER_UNIT=podman.service'
+  # A bad file could keep the boot from starting its containers, so wait for those. Go on if they fail or take too long.
+  if start_user_manager; then as_agent systemctl --user is-system-running --wait >/dev/null || :; fi
   mkdir -p "${TRIAL_GENERATOR%/*}"
   # A generator's second argument is a folder that takes precedence over /etc.
   cat >"$TRIAL_GENERATOR" <<END

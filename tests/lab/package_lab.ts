@@ -16,7 +16,8 @@ import { endingWithUs } from "./run_folder.ts";
 import { assertSound } from "./scenario.ts";
 
 export const TAKEOVER = "fleet-updater-takeover.service";
-const WAIT_MS = 180_000;
+/** A takeover can spend two minutes of this on its own timeouts. */
+const WAIT_MS = 300_000;
 
 /** The first block of commands under a heading of the manual. */
 export function commandsUnder(heading: string, page = "docs/guides/upgrading.md"): string {

@@ -92,6 +92,23 @@ Deno.test(`a package with which Podman does not start or answer does not take ov
   }
 });
 
+Deno.test(`the boot's containers start before Podman's files go on trial${skipped}`, { ignore }, () => {
+  const listOnTrial = `start?user@*) touch manager ;;
+    *is-system-running?--wait) test -e manager && find run -path '*/user-generators/*' >on-trial ;;`;
+  assertMatch(boot(listOnTrial, "wc -l <on-trial"), /^1\.1\.0\n.*\n0$/s);
+});
+
+Deno.test(`containers that fail to start, or take too long, do not keep a package out${skipped}`, { ignore }, () => {
+  assertEquals(boot("*is-system-running*) exit 124 ;;"), boot());
+});
+
+Deno.test(`the user's bus is reopened once a refused package's files are gone${skipped}`, { ignore }, () => {
+  const fault = `ask-podman) test ! -s loaded || { echo failed >bus; exit 1; } ;;
+    *reset-failed) echo closed >bus ;;
+    *start?dbus.socket) test ! -s loaded && grep -q closed bus && echo open >bus ;;`;
+  assertMatch(boot(fault, "cat bus"), /^1\.0\.0\n.*Podman does not answer.*\nopen$/);
+});
+
 Deno.test(`settings that Podman refuses are removed with the package that wrote them${skipped}`, { ignore }, () => {
   const settings = "var/lib/harmony-fleet/home/.config/containers/containers.conf.d/00-harmony-fleet.conf";
   const fault = `ask-podman) test ! -s loaded || install -D /dev/null ${settings}; test ! -e ${settings} ;;`;

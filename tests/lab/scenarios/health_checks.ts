@@ -145,6 +145,28 @@ const fromInstaller: Scenario = {
 const BAD_GENERATOR = "sed -i 's/^ExecCondition=.*/ExecCondition=false/' containers/user-generator.sh";
 const BAD_DROP_IN = "echo ExecStartPre=false >>containers/podman-service.conf";
 
+const CONTAINERS_START = "fleet-containers-start.service";
+const TRIAL_GENERATOR = "/run/systemd/user-generators/harmony-fleet";
+/** Outlasts the takeover's wait, so that the container's start asks for the user's bus while `BAD_GENERATOR` blocks it. */
+const UNTIL_BUS_IS_BLOCKED = "until systemctl --user cat dbus.service | grep -q =false; do sleep 0.2; done";
+/** Takes 15 seconds, as many containers would, and fails if the trial begins meanwhile. */
+const SLOW_START = `! timeout 15 sh -c "until test -e ${TRIAL_GENERATOR}; do sleep 0.2; done"`;
+
+/** Sets the one command that later boots run before they start the container. If it fails, so does `CONTAINERS_START`. */
+async function beforeContainersStart({ device }: LabFleet, command: string): Promise<void> {
+  const folder = `/etc/systemd/user/${CONTAINERS_START}.d`;
+  await device.sh(`mkdir -p ${folder}`);
+  await device.write(`${folder}/lab.conf`, `[Service]\nExecStartPre=/bin/sh -c '${command}'\n`);
+}
+
+/** The takeover must have refused the package, and left the container running with the earlier files. */
+async function assertRefused(lab: LabFleet, app: CheckedContainer): Promise<void> {
+  assertMatch((await lab.state())?.packageProblem ?? "", /Podman does not answer/);
+  await assertNoDropIns(lab);
+  await app.untilStatus("healthy");
+  await app.untilPodmanChecks();
+}
+
 const fromPackage: Scenario = {
   name: "health-checks-takeover",
   title: "the updater's package brings checks that write nothing, but no file with which Podman cannot start",
@@ -153,16 +175,21 @@ const fromPackage: Scenario = {
   async run(lab) {
     const app = await CheckedContainer.deploy(lab);
     await withPackages(lab, {}, async (packages) => {
-      for (const [index, edit] of [BAD_GENERATOR, BAD_DROP_IN].entries()) {
-        await packages.publish(`1.1.${index}`, { edit });
-        await packages.run("1.0.0");
-        assertMatch((await lab.state())?.packageProblem ?? "", /Podman does not answer/);
-        await assertNoDropIns(lab);
-        await app.untilStatus("healthy");
-        await app.untilPodmanChecks();
-      }
+      await beforeContainersStart(lab, UNTIL_BUS_IS_BLOCKED);
+      await packages.publish("1.1.0", { edit: BAD_GENERATOR });
+      await packages.run("1.0.0");
+      assertStringIncludes(await lab.device.sh("journalctl -b -q -g dbus.socket"), "service-start-limit-hit");
+      await assertRefused(lab, app);
+
+      await beforeContainersStart(lab, "true");
+      await packages.publish("1.1.1", { edit: BAD_DROP_IN });
+      await packages.run("1.0.0");
+      await assertRefused(lab, app);
+
+      await beforeContainersStart(lab, SLOW_START);
       await packages.publish("1.2.0");
       await packages.run("1.2.0");
+      assertEquals(await lab.device.sh(`${SYSTEMCTL} is-active ${CONTAINERS_START} || :`), "active");
       await app.untilStatus("healthy");
       await assertQuiet(lab, app);
     });
