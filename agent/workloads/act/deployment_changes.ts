@@ -155,7 +155,12 @@ export class DeploymentChanges {
     const { deploymentId, workload } = change;
     const cancelling = new AbortController();
     const started = Promise.withResolvers<null>();
-    const failures = new Map(change.slots.map((slot) => [slot.key, this.attempts.failureOf(slot)]));
+    // Only a failure that caused a rollback can recur in the trial. Any other, such as a failed pull, has been overcome
+    // by the time the new containers start.
+    const failures = new Map(change.slots.map((slot) => {
+      const failure = this.attempts.failureOf(slot);
+      return [slot.key, failure?.serving === undefined ? null : failure];
+    }));
     let isRemembered = false;
     const applying = applyChange(change, {
       ...options,

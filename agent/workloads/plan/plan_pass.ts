@@ -20,8 +20,8 @@ import { type DamageFacts, type SlotPlan, withoutRepairs } from "./plan_slots.ts
 export interface Trial {
   readonly change: ChangePlan;
   /**
-   * Why each container failed the last time this update was tried. The status keeps showing these failures until the
-   * retry has succeeded or been rolled back.
+   * Why each container was rolled back the last time this update was tried. The status keeps showing these failures
+   * until the retry has succeeded or been rolled back.
    */
   readonly failures: ReadonlyMap<string, Problem | null>;
 }
