@@ -117,6 +117,7 @@ export const deploymentChange = memoize(({ metadata, spec, status }: FleetDeploy
   processText: "a container during its soak",
   uid: resourceIdentity(metadata).uid,
   subject: subjectOf(resourceIdentity(metadata).uid, "version"),
+  ownSubjects: (["version", "values"] as const).map((part) => subjectOf(resourceIdentity(metadata).uid, part)),
   identity: workloadIdentity(spec),
   content: workloadVersion(spec.podmanV0),
   settings: spec,

@@ -138,6 +138,22 @@ function compare(record: RolloutRecord, { nowMs, targets }: RolloutFacts): Compa
   return { changed, baseline, baselineCrashes: crashesAmong(baseline, firstMs) };
 }
 
+/**
+ * Yields the groups in which the change is to blame for crashes or failed installs.
+ *
+ * Only a deployment's own two rollouts see its containers fail. If a release or another deployment could take the blame
+ * for that, no rollout would be held, and the failures would spread.
+ */
+function blamedForFailures(
+  changed: readonly Member[],
+  failed: readonly Member[],
+  facts: RolloutFacts,
+): Iterable<Group> {
+  const { ownSubjects } = facts.change;
+  const changesOn = (id: string) => facts.changesOn(id).filter(({ subject }) => ownSubjects?.includes(subject) ?? true);
+  return blamedGroups(changed, failed, { ...facts, changesOn });
+}
+
 /** Returns a `DevicesRestarting` verdict if the change is to blame for the crashes in some group of devices. */
 function judgeCrashes(
   crashed: readonly Member[],
@@ -150,12 +166,12 @@ function judgeCrashes(
       baselineText(baselineCrashes, "do") + crashProbationText(remembered, group.hit);
     return { problem: problemOf("DevicesRestarting", message, group), dying: group.hit.length };
   };
-  const [group] = blamedGroups(changed, crashed, facts);
+  const [group] = blamedForFailures(changed, crashed, facts);
   if (group !== undefined) return verdictOn(group, "devices");
   const sample = sampleOf(remembered, changed);
   if (sample.length === changed.length) return undefined;
   const sampled = new Set(sample);
-  const [sampledGroup] = blamedGroups(sample, crashed.filter((member) => sampled.has(member)), facts);
+  const [sampledGroup] = blamedForFailures(sample, crashed.filter((member) => sampled.has(member)), facts);
   return sampledGroup && verdictOn(sampledGroup, "sampled devices");
 }
 
@@ -222,7 +238,7 @@ function brakeProblem(
 ): Problem | undefined {
   const canaries = new Set(members.map(({ id }) => id));
   const finished = changed.filter(([id, { stage }]) => (stage === "done" || stage === "failed") && !canaries.has(id));
-  const [group] = blamedGroups(finished, finished.filter(([, target]) => isFailure(target)), facts);
+  const [group] = blamedForFailures(finished, finished.filter(([, target]) => isFailure(target)), facts);
   if (group === undefined) return undefined;
   const { cohort, trait } = group;
   const { attemptNoun, title } = facts.change;

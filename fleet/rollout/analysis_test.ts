@@ -1,6 +1,7 @@
 import { assertEquals, assertMatch } from "@std/assert";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
+import { deployment } from "../../testing/samples/operator_samples.ts";
 import {
   backAfter,
   CRASHED,
@@ -16,6 +17,7 @@ import {
   silentAfter,
   START_MS,
 } from "../../testing/samples/rollout_samples.ts";
+import { deploymentChange, subjectOf } from "../deployments/staged_deployment.ts";
 import { type Analysis, analyze, LOOK_BACK_MS } from "./analysis.ts";
 import type { TakenChange } from "./change.ts";
 import { nextForgettingMs } from "./crashes.ts";
@@ -151,6 +153,20 @@ Deno.test("another change clears this one only if this one runs well on enough d
     assertEquals(reasonBeside(4, [[6, trouble], [4, DONE]]), reason);
     // One in three of the exposed devices is in trouble, so it takes three others to expect one.
     assertEquals([2, 3].map((others) => reasonBeside(9, [[3, trouble], [6 + others, DONE]])), [reason, undefined]);
+  }
+});
+
+Deno.test("only a deployment's own values clear it of failures, while any change clears it of silence", () => {
+  const change = deploymentChange(deployment({ name: "web" }));
+  const reasonsBeside = (subject: string) =>
+    [CRASHED, FAILED, DEAD].map((trouble) => {
+      const changesOn = (id: string) => Number(id.slice(1)) < 4 ? [{ subject, content: "2", atMs: START_MS }] : [];
+      const facts = factsOf([[4, trouble], [4, DONE]], { nowMs: START_MS + HOUR_MS, change, changesOn });
+      return analyze(openRecord({ doubtedAt: instantAfter(0) }), facts).problem?.reason;
+    });
+  assertEquals(reasonsBeside(subjectOf(change.uid, "values")), [undefined, undefined, undefined]);
+  for (const subject of ["agent", subjectOf("neighbour", "version"), subjectOf("neighbour", "values")]) {
+    assertEquals(reasonsBeside(subject), ["DevicesRestarting", "BrakeApplied", undefined]);
   }
 });
 

@@ -31,6 +31,8 @@ export interface Change {
    * a different subject can take the blame for this rollout's failures.
    */
   readonly subject: string;
+  /** For a deployment, the subjects of both its rollouts: its containers, and its secrets and labels. */
+  readonly ownSubjects?: readonly string[];
   /** A digest of the version being rolled out and of `spec.revision`. A new identity starts a new rollout. */
   readonly identity: string;
   /** Identifies the version being rolled out. It does not change when the rollout is retried. */

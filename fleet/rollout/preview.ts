@@ -64,5 +64,7 @@ function assumedChanges(
   if (stored?.content?.name !== change.content || isBlamed(stored)) return () => [];
   const crashed = new Set(stored.crashes?.map(({ id }) => id));
   const isWell = (id: string) => targets.get(id)?.isOnline && targets.get(id)?.stage !== "failed" && !crashed.has(id);
-  return (id) => isWell(id) ? [] : [{ subject: "unknown", content: "", atMs: nowMs }];
+  // Nothing but a deployment's other part can explain the failures of its containers.
+  const subject = change.ownSubjects?.find((own) => own !== change.subject) ?? "unknown";
+  return (id) => isWell(id) ? [] : [{ subject, content: "", atMs: nowMs }];
 }
