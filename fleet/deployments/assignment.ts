@@ -47,7 +47,7 @@ import {
   type WorkloadView,
 } from "./staged_deployment.ts";
 import { type DeploymentStanding, standingOf } from "./standing.ts";
-import { bringsUntriedValues, namesHeldSecret, valuesFor, valuesWith } from "./values.ts";
+import { bringsUntriedValues, namesHeldSecret, reportedUntriedValues, valuesFor, valuesWith } from "./values.ts";
 import { canWithdraw, isEntryUndelivered } from "./withdrawal.ts";
 
 /** Whether a rollout lets a device install its change. While `undecided`, the device's desired state is left alone. */
@@ -203,7 +203,15 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Assignme
   const put = withWorkload(deployment, view, present);
   if (bringsUntriedValues(deployment, view)) return workloadWithUntriedValues(deployment, view, put);
   const isSafe = isOnline || isStableVersion(deployment) || couldWithdraw(deployment, view, put);
-  return isSafe ? { put, reliesOn: ["version", "open"] } : undefined;
+  if (!isSafe) return undefined;
+  if (reportedUntriedValues(deployment, view) === undefined) return { put, reliesOn: ["version", "open"] };
+  // The device must stay in the round of the secret that it has already, so wait until that round has an ID.
+  if (view.standing.edit !== undefined) return undefined;
+  const suspect = isFailing(deployment, view) ? "values" : "version";
+  return {
+    put: defined({ ...put, round: deployment.records.values?.round?.id, suspect }),
+    reliesOn: ["version", "open"],
+  };
 }
 
 /** Sends the workload in `put` together with a secret or label that has not passed its own rollout. */

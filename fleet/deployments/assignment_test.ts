@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { VALUES_ENTRY_SCHEMA } from "../../contracts/containers/secrets.ts";
+import { VALUES_ENTRY_SCHEMA, valuesDigest } from "../../contracts/containers/secrets.ts";
 import type { DeviceEntry, StagedEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
@@ -193,4 +193,30 @@ Deno.test("a device whose workload is unknown keeps it until its turn, and then 
   assertEquals(assigned(WAITING, unknown), {});
   assertEquals(assigned(ADMITTED, unknown).put?.generation, 4);
   assertEquals(assigned(WAITING, { report: report("old"), isUncounted: true, heartbeatAtMs: undefined }), {});
+});
+
+Deno.test("after a restore, a broken device keeps a held secret that it has already, and otherwise gets the stable one", () => {
+  const podmanV0 = { containers: [{ name: "app", image: "app:new", secrets: [{ name: "db", env: "DB" }] }] };
+  const change = { type: "secret", name: "db", group: "edge" } as const;
+  const round = { id: 7, since: 7, revision: 1, change, versions: ["v2"], earlier: ["v1"] };
+  const hold = { id: "h", reason: "BrakeApplied", message: "failed", since: instantAfter(0) } as const;
+  const records = { version: ADMITTED, values: { ...WAITING, round, hold } };
+  const staged = { resource: deployment({ name: "web", podmanV0 }), workloadGeneration: 3, stable: [], records };
+  const versions = ["v2", "v1"].map((version) => ({ version, setAt: instantAfter(0) }));
+  const catalog = new SecretCatalog([{ ...change, versions }]);
+  const status = { agentVersion: "1.0.0", workloads: { schema: VALUES_ENTRY_SCHEMA, enabled: true } };
+  const secretAfter = (db: string) => {
+    const values = valuesDigest({ secrets: { db } }) ?? "";
+    const view = recover(staged, {
+      device: device("Online"),
+      entry: undefined,
+      report: report("gone", { phase: "failed", reason: "ContainerFailed", values }),
+      source: { id: "d", groups: ["edge"], labels: {}, status, catalog },
+      isOnHold: false,
+      isUncounted: true,
+      heartbeatAtMs: 500,
+    });
+    return assignEntry(staged, view).put?.values?.secrets?.db;
+  };
+  assertEquals([secretAfter("v2"), secretAfter("v0")], ["v2", "v1"]);
 });

@@ -14,10 +14,12 @@
 import { valuesDigest } from "../../contracts/containers/secrets.ts";
 import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import { listedIn } from "../rollout/gate.ts";
 import { latestValues, type ValueSource } from "../secrets/device_values.ts";
-import { entryContent, reportedEntry } from "./entries.ts";
+import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
+import { reportedUntriedValues } from "./values.ts";
 
 /**
  * How long after a restore from backup a new rollout might repeat a change that devices already run, in ms. A restore
@@ -44,6 +46,21 @@ export function recover(deployment: StagedDeployment, view: WorkloadView): Workl
     !areLatestValues(report.values, running.podmanV0, source);
   const isKnown = content.values === report.values && !mayBeOutdated;
   return { ...view, entry: rebuilt, unknown: isKnown ? undefined : "values" };
+}
+
+/**
+ * Makes up an entry for a device that has none, but reports secrets that are not stable. With it, their round counts
+ * the device, instead of giving its place to one more. The entry must never be stored, because the device runs another
+ * workload than the one in its document.
+ */
+export function entryForRound(deployment: StagedDeployment, view: WorkloadView): DeviceEntry | undefined {
+  const { records, resource } = deployment;
+  const { report } = view;
+  const values = reportedUntriedValues(deployment, view);
+  if (values === undefined || report?.generation === undefined) return undefined;
+  const document = workloadEntry(resource, resource.spec, report.generation);
+  const content = entryContent(defined({ ...document, values, round: records.values?.round?.id }));
+  return { ...content, version: report.version ?? content.version, receivedAtMs: report.receivedAtMs };
 }
 
 /** Whether the digest in a device's report matches the device's latest secrets and labels. */

@@ -32,6 +32,7 @@ import { workloadEntry } from "./entries.ts";
 import { isDownOn, isUnhealthy } from "./health.ts";
 import { areValuesHeld } from "./migration.ts";
 import { contentName } from "./ran_well.ts";
+import { entryForRound } from "./recovery.ts";
 import {
   deploymentOutcome,
   entryState,
@@ -120,7 +121,7 @@ function valuesStanding(
 /**
  * Makes a device whose entry was lost a target of the round, if its workload would bring it an untried secret. The
  * device joins the round only on its turn for the workload. Otherwise each rollout could fill its wave with devices
- * that wait for the other rollout.
+ * that wait for the other rollout. A device that has the secret already is in the round from the start.
  */
 function roundWithoutEntry(
   deployment: StagedDeployment,
@@ -129,6 +130,11 @@ function roundWithoutEntry(
 ): Pick<DeploymentStanding, "values" | "edit"> {
   const { records, resource, workloadGeneration } = deployment;
   const { spec } = resource;
+  const entry = entryForRound(deployment, view);
+  if (entry !== undefined) {
+    const { edit, values } = valuesStanding(deployment, { ...view, entry, unknown: undefined }, entry, view.source);
+    return { edit, values };
+  }
   if (!bringsUntriedValues(deployment, view)) return {};
   if (gateOf(records.version, spec, view.device.metadata.name, version) !== "open") return {};
   const document = workloadEntry(resource, spec, workloadGeneration);

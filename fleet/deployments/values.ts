@@ -57,7 +57,8 @@ export function valuesFor(
  *
  * After a restore from a backup, the device's versions can be unknown, and could be newer than the stable ones. To
  * avoid a downgrade, the device then gets the newest versions. While their rollout is held, a working device waits, and
- * a broken device gets the stable versions so that its fix is not delayed.
+ * a broken device gets the stable versions so that its fix is not delayed. A device that reports the newest versions
+ * keeps them, because they may not be what broke it.
  */
 export function valuesWith(
   deployment: StagedDeployment,
@@ -67,7 +68,8 @@ export function valuesWith(
   const { isSecretInUse, records } = deployment;
   if (unknown) {
     const { latest, stable } = valuesFor(deployment, source, workload, undefined);
-    return isBroken(report) && namesHeldSecret(deployment, latest) ? stable : latest;
+    const hasLatest = report?.values === valuesDigest(latest);
+    return !hasLatest && isBroken(report) && namesHeldSecret(deployment, latest) ? stable : latest;
   }
   const { labels, secrets } = namedBy(workload);
   if (labels.length + secrets.length === 0) return undefined;
@@ -85,6 +87,17 @@ export function bringsUntriedValues(deployment: StagedDeployment, view: Workload
   const values = valuesWith(deployment, view, podmanV0);
   const { stable } = valuesFor(deployment, view.source, podmanV0, undefined);
   return !sameJson(values, stable) && valuesDigest(values) !== view.report?.values;
+}
+
+/**
+ * Returns the secrets and labels that a device without an entry reports, if they are the latest and are not stable.
+ * Such a device took them in a round that a restore has forgotten, so it belongs to their new round.
+ */
+export function reportedUntriedValues(deployment: StagedDeployment, view: WorkloadView): DeviceValues | undefined {
+  const { entry, report, source, unknown } = view;
+  if (entry !== undefined || unknown === undefined) return undefined;
+  const { latest, stable } = valuesFor(deployment, source, deployment.resource.spec.podmanV0, undefined);
+  return !sameJson(latest, stable) && valuesDigest(latest) === report?.values ? latest : undefined;
 }
 
 /** Whether `values` contain a suspect version of a secret: one whose rollout was held before it became stable. */

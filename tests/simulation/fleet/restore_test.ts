@@ -125,3 +125,65 @@ Deno.test("a retry after a restore gives no device the old secret that its repor
   const { ready } = (await world.store.get("FleetDeployment", "web"))?.status ?? {};
   assertEquals([[...secrets], ready], [["second"], 1]);
 });
+
+/** A fleet of 24 devices that runs workload 1 with the secret `first`, and a backup of it. */
+async function backedUpFleet(world: World) {
+  const traits = { build: BUILDS[0], isOld: false, installS: 5 };
+  for (let index = 0; index < 24; index++) await world.add(`d${index}`, traits);
+  const deploy = async (content: number) =>
+    world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", content), soakSeconds: 0 }));
+  await world.startOperator();
+  await world.run(35);
+  await world.setSecret("--group edge", "first");
+  await deploy(1);
+  await world.run(45);
+  const backup = world.backUp();
+  const restore = async (content: number, secret: string) => {
+    await world.restore(backup);
+    await deploy(content);
+    await world.setSecret("--group edge", secret);
+    await world.run(35);
+  };
+  const having = (secret: string) => [...world.machines.values()].filter((one) => one.secret === secret).length;
+  return { deploy, having, restore };
+}
+
+for (const [what, before, after] of [["a new workload", 1, 2], ["the backup's workload", 2, 1]] as const) {
+  Deno.test(`a mistyped secret that a restore has forgotten spreads no further with ${what}`, async () => {
+    await using world = new World(100);
+    const { deploy, having, restore } = await backedUpFleet(world);
+    await deploy(before);
+    await world.run(45);
+    await world.setSecret("--group edge", "typo");
+    await world.run(45);
+    assertEquals(having("typo"), 10);
+
+    await restore(after, "typo");
+    await world.startOperator();
+    await world.run(120);
+    assertEquals([having("typo"), having("first")], [10, 14]);
+
+    await world.setSecret("--group edge", "second");
+    await world.run(300);
+    const { ready } = (await world.store.get("FleetDeployment", "web"))?.status ?? {};
+    assertEquals([having("second"), ready], [24, 24]);
+  });
+}
+
+Deno.test("devices that a forgotten workload has broken get their fix without the backup's secret", async () => {
+  await using world = new World(100);
+  const { deploy, having, restore } = await backedUpFleet(world);
+  await world.setSecret("--group edge", "second");
+  await world.run(45);
+  world.flaws.set(2, { symptom: "neverStarts", afterS: 0 });
+  await deploy(2);
+  await world.run(45);
+
+  await restore(3, "second");
+  await world.startOperator();
+  for (let tick = 0; tick < 24; tick++) {
+    await world.tick();
+    assertEquals(having("second"), 24);
+  }
+  assertEquals((await world.store.get("FleetDeployment", "web"))?.status?.ready, 24);
+});
