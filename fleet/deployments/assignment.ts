@@ -47,7 +47,7 @@ import {
   type WorkloadView,
 } from "./staged_deployment.ts";
 import { type DeploymentStanding, standingOf } from "./standing.ts";
-import { bringsUntriedValues, namesHeldSecret, reportedUntriedValues, valuesFor, valuesWith } from "./values.ts";
+import { awaitsHeldSecret, bringsUntriedValues, reportedUntriedValues, valuesFor, valuesWith } from "./values.ts";
 import { canWithdraw, isEntryUndelivered } from "./withdrawal.ts";
 
 /** Whether a rollout lets a device install its change. While `undecided`, the device's desired state is left alone. */
@@ -141,14 +141,11 @@ function firstMove(deployment: StagedDeployment, view: Assignee): Assignment {
 
 /** Whether a new device must get no entry yet, because of the secrets in `put`. */
 function mustWithhold(deployment: StagedDeployment, view: WorkloadView, put: StagedEntry): boolean {
-  const { device, entry, report, source } = view;
+  const { device, source } = view;
   // Send no workload with secrets to a device that has never reported, because its agent may not support secrets.
   const isAgentUnknown = device.status?.agentVersion === undefined;
   if (isAgentUnknown && deliversSecrets(put, source)) return true;
-  // A new device gets the stable workload without waiting for a wave. Send it nothing if that would also give it a
-  // secret whose rollout has been stopped.
-  const isNew = entry === undefined && report === undefined;
-  return isNew && namesHeldSecret(deployment, put.values);
+  return awaitsHeldSecret(deployment, view, put.values);
 }
 
 /** Whether the workload in `put` uses a secret that is set for the device. */

@@ -44,7 +44,7 @@ import {
 } from "./reports.ts";
 import { type Progress, targetOf } from "./rollout_target.ts";
 import { deploymentChange, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
-import { bringsUntriedValues, isInRound, unstagedEdit, valuesFor, valuesWith } from "./values.ts";
+import { awaitsHeldSecret, bringsUntriedValues, isInRound, unstagedEdit, valuesFor, valuesWith } from "./values.ts";
 
 export interface DeploymentStanding {
   /** Whether the device is still waiting to be sent the latest workload, secrets or labels. */
@@ -150,13 +150,15 @@ function versionProgress(deployment: StagedDeployment, view: WorkloadView): Prog
   const { device, entry, report } = view;
   const { content, identity } = deploymentChange(deployment.resource);
   const isSent = entry?.identity === identity;
-  const values = isSent ? entry.values : valuesDigest(valuesWith(deployment, view, podmanV0));
+  const nextValues = isSent ? undefined : valuesWith(deployment, view, podmanV0);
+  const values = isSent ? entry.values : valuesDigest(nextValues);
   return {
     part: "version",
     isSent,
     isAnswered: isSent && hasWorkload(entry, report),
     isRunning: report !== undefined && reportedVersion(report, [entry]) === content,
-    mustWait: paused,
+    // A device that will get no entry must not take a place or a slot from the devices that can start.
+    mustWait: paused || awaitsHeldSecret(deployment, view, nextValues),
     content: contentName(content, values),
     cohort: cohortName(device.status?.arch),
   };

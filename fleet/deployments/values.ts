@@ -100,8 +100,20 @@ export function reportedUntriedValues(deployment: StagedDeployment, view: Worklo
   return !sameJson(latest, stable) && valuesDigest(latest) === report?.values ? latest : undefined;
 }
 
+/**
+ * Whether a device is new, and must get no workload yet because its `values` would have a secret whose rollout is held.
+ * A new device gets the stable workload without waiting for a wave, so nothing else keeps that secret from it.
+ */
+export function awaitsHeldSecret(
+  deployment: StagedDeployment,
+  { entry, report }: WorkloadView,
+  values: DeviceValues | undefined,
+): boolean {
+  return entry === undefined && report === undefined && namesHeldSecret(deployment, values);
+}
+
 /** Whether `values` contain a suspect version of a secret: one whose rollout was held before it became stable. */
-export function namesHeldSecret(
+function namesHeldSecret(
   { records: { values: record } }: StagedDeployment,
   values: DeviceValues | undefined,
 ): boolean {

@@ -108,6 +108,22 @@ Deno.test("status still names a crashing workload after a mistyped secret has be
   assertMatch((await world.fleetctl("status")).out, /app:2 \(workload/);
 });
 
+Deno.test("a new device that waits for a held secret keeps no other device from the next workload", async () => {
+  await using world = await shops(4);
+  await world.setSecret("--group edge", "typo");
+  await world.run(120);
+  await world.add("new", { build: BUILDS[0], isOld: false, installS: 10, site: "new-shop" });
+  await world.run(60);
+  await world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", 2), maxInFlight: 1 }));
+  await world.run(10);
+  const tills = [...world.machines.values()];
+  assertMatch(tills.filter((till) => till.isBusyWith("deployment")).map(({ id }) => id).join(), /^till-\d$/);
+
+  await world.setSecret("--group edge", "second");
+  await world.run(900);
+  assertEquals(tills.map(({ runs, secret }) => [runs.deployment?.content, secret]), Array(5).fill([2, "second"]));
+});
+
 for (const kind of ["deployment", "release"] as const) {
   Deno.test(`a ${kind} that cuts devices off stays held through a power cycle, and its undo does not wait`, async () => {
     await using world = await shops();
