@@ -204,11 +204,16 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Assignme
   if (reportedUntriedValues(deployment, view) === undefined) return { put, reliesOn: ["version", "open"] };
   // The device must stay in the round of the secret that it has already, so wait until that round has an ID.
   if (view.standing.edit !== undefined) return undefined;
-  const suspect = isFailing(deployment, view) ? "values" : "version";
+  const suspect = isFailing(deployment, view) && !isUntried(deployment, put) ? "values" : "version";
   return {
     put: defined({ ...put, round: deployment.records.values?.round?.id, suspect }),
     reliesOn: ["version", "open"],
   };
+}
+
+/** Whether the spec's workload in `put` is new to the device, and not stable either. */
+function isUntried(deployment: StagedDeployment, put: StagedEntry): boolean {
+  return put.retried === undefined && !isStableVersion(deployment);
 }
 
 /** Sends the workload in `put` together with a secret or label that has not passed its own rollout. */
@@ -221,8 +226,7 @@ function workloadWithUntriedValues(
   const hasTurnForValues = turns.values === "open" && standing.values?.stage === "due";
   if (!hasTurnForValues) return undefined;
   // The device takes two changes at once. If it fails, blame the secret, unless the workload is new and unstable.
-  const isNewAndUnstable = put.retried === undefined && !isStableVersion(deployment);
-  const likelyCause = isNewAndUnstable ? "version" : "values";
+  const likelyCause = isUntried(deployment, put) ? "version" : "values";
   const suspect = put.suspect ?? likelyCause;
   const round = deployment.records.values?.round?.id;
   return { put: defined({ ...put, round, suspect }), reliesOn: ["values", "open"] };

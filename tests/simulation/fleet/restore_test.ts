@@ -187,3 +187,23 @@ Deno.test("devices that a forgotten workload has broken get their fix without th
   }
   assertEquals((await world.store.get("FleetDeployment", "web"))?.status?.ready, 24);
 });
+
+Deno.test("a bad fix for a forgotten workload reaches ten devices, although a forgotten secret is untried too", async () => {
+  await using world = new World(100);
+  const { deploy, restore } = await backedUpFleet(world);
+  await world.setSecret("--group edge", "second");
+  await world.run(45);
+  world.flaws.set(2, { symptom: "neverStarts", afterS: 0 });
+  await deploy(2);
+  await world.run(45);
+  // After one pass, failures that are blamed on the secret would free their places in the workload's wave.
+  const broken = [...world.machines.values()].filter((one) => one.isFailing("deployment")).map(({ id }) => id);
+  world.flaws.set(3, { symptom: "neverStarts", afterS: 0, spares: broken.slice(0, 1) });
+
+  await restore(3, "second");
+  const reached = new Set<string>();
+  world.onStart = ({ machine }) => void reached.add(machine.id);
+  await world.startOperator();
+  await world.run(240);
+  assertEquals(reached.size, 10);
+});
