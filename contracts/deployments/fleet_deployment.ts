@@ -430,6 +430,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   failedContainer: optional(containerName),
   healthy: optional(flag),
   serving: optional(servingWorkload),
+  restartedAfterRollback: optional(flag),
   missed: optional(instant),
   download: optional(
     object({ version: shortText, state: oneOf(["pulling", "done", "failed"]), error: optional(detail) }),
@@ -500,6 +501,11 @@ export type DeploymentStatus = {
    * the one that a rollback has `restored`, or `none` if that one does not start either. Absent from older agents.
    */
   readonly serving?: "desired" | "previous" | "restored" | "none";
+  /**
+   * True while a container has restarted without running stably, on a device that has rolled back only secrets or labels
+   * and so still runs this `generation`. Absent from older agents.
+   */
+  readonly restartedAfterRollback?: boolean;
   /** The desired-state entry's `startBy`, if the device missed that deadline and kept its containers. */
   readonly missed?: string;
   /** The progress of downloading the images in the desired-state entry's `next`. */

@@ -165,6 +165,7 @@ pure("a deployment status validates every field", () => {
     failedContainer: "app",
     healthy: false,
     serving: "restored",
+    restartedAfterRollback: true,
     limitedBy: "registry.example",
     failedRerun: "build: the previous job failed to run again",
     savedEdits: [{

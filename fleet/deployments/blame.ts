@@ -78,5 +78,8 @@ export function faultOf(deployment: StagedDeployment, { entry, report }: Workloa
   const suspect = suspectOf(deployment, entry);
   if (suspect === "device") return "device";
   if (hasCrashed(report)) return "crash";
-  return suspect === part ? "change" : "device";
+  if (suspect === part) return "change";
+  // A device that has rolled back new secrets or labels still runs the workload. Its report keeps the reason of that
+  // rollback, which would otherwise hide every later crash of the workload.
+  return part === "version" && report?.restartedAfterRollback ? "crash" : "device";
 }

@@ -18,8 +18,11 @@ export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
 export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
 
 /** What a device has reported about the state of one deployment. */
-export interface Report
-  extends Pick<DeploymentStatus, "download" | "failedContainer" | "healthy" | "missed" | "serving"> {
+export interface Report extends
+  Pick<
+    DeploymentStatus,
+    "download" | "failedContainer" | "healthy" | "missed" | "restartedAfterRollback" | "serving"
+  > {
   /** The generation of the desired state that this report describes. Absent if the device cannot read that state. */
   readonly generation?: number;
   /**
@@ -72,6 +75,7 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
     failedContainer: status.failedContainer,
     comingBack: namesComingBack(status),
     hasFailedRerun: status.failedRerun !== undefined || undefined,
+    restartedAfterRollback: status.restartedAfterRollback,
     editSavedAtMs: editSavedAtMs(status, receivedAtMs),
     ...own,
   });

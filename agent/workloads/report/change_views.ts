@@ -13,7 +13,7 @@ import { type ChangePlan, pullKeyOf, slotsAfter } from "../plan/plan_change.ts";
 import { isRemoved, type Problem } from "../plan/plan_containers.ts";
 import { changesOf, type PassPlan, successorsWith, type Trial } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
-import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from "./deployment_view.ts";
+import { type DeploymentView, deploymentViews, hasRestarted, type SlotFacts, withHealth } from "./deployment_view.ts";
 
 /** The longest note on failed reruns, in characters. The status must fit its size limit beside the longest error. */
 const NOTE_MAX_CHARS = 256;
@@ -54,8 +54,19 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     // because the current ones are then stopped. It is also unknown if the agent has rejected the deployment's spec.
     const isKnown = desired.entries.has(id) && !facts.trials.has(id) && !leftAlone.has(id);
     const inService = plan.slots.filter(({ owner }) => owner.deploymentId === id);
-    return isKnown ? withHealth(withServing(amended, change), inService, serving) : amended;
+    if (!isKnown) return amended;
+    const judged = withHealth(withServing(amended, change), inService, serving);
+    const isCrashing = hasRolledBackOnlyValues(judged, plan) && hasRestarted(inService, serving);
+    return isCrashing ? { ...judged, restartedAfterRollback: true } : judged;
   }).map((view) => withReruns(view, plan));
+}
+
+/**
+ * Whether a rollback has restored the desired workload with its earlier secrets and labels. A change of those leaves the
+ * generation as it is.
+ */
+function hasRolledBackOnlyValues({ deploymentId, generation, serving }: DeploymentView, plan: PassPlan): boolean {
+  return serving === "restored" && plan.deployments.get(deploymentId)?.record.current?.generation === generation;
 }
 
 /**

@@ -39,6 +39,7 @@ export interface DeploymentView extends
   readonly reason?: DeploymentReason;
   readonly error?: string;
   readonly failedRerun?: string;
+  readonly restartedAfterRollback?: boolean;
   readonly excusedExitAt?: string;
   readonly containers: readonly (DeploymentStatus["containers"][number] & { readonly reason?: DeploymentReason })[];
 }
@@ -103,6 +104,11 @@ export function withHealth(view: DeploymentView, serving: readonly SlotPlan[], f
   const wanted = serving.filter(({ wanted }) => wanted !== undefined);
   if (wanted.some((slot) => slotView(slot, facts).error !== undefined)) return { ...view, healthy: false };
   return view.phase === "failed" ? { ...view, healthy: wanted.length > 0 } : view;
+}
+
+/** Whether one of these containers has crashed, and has not run stably since. A failed health check is no restart. */
+export function hasRestarted(slots: readonly SlotPlan[], facts: SlotFacts): boolean {
+  return slots.some((slot) => slotView(slot, facts).reason === "ContainerRestarts");
 }
 
 /**

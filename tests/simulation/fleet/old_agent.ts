@@ -29,6 +29,7 @@ export function asOldAgentReports(view: DeploymentView): DeploymentView {
     excusedExitAt: undefined,
     failedContainer: undefined,
     healthy: undefined,
+    restartedAfterRollback: undefined,
     serving: undefined,
     version: undefined,
     revision: undefined,
