@@ -56,7 +56,7 @@ export function targetOf(deployment: StagedDeployment, view: WorkloadView, progr
     stage,
     problem: hasFailed ? problemOf(view) : undefined,
     fault: hasFailed ? faultOf(deployment, view, part) : undefined,
-    hasRestarted: report?.reason === "ContainerRestarts",
+    hasRestarted: report?.reason === "ContainerRestarts" || report?.restartedAfterRollback === true,
     prior: priorStateOf(deployment, view, progress),
     cohort,
     labels: labelsOf(view, part),

@@ -88,3 +88,17 @@ Deno.test("a device does not report the crashes of an earlier workload as those 
   const { healthy, restartedAfterRollback, serving } = workload?.statusOf("deployment") ?? {};
   assertEquals([serving, healthy, restartedAfterRollback], ["restored", false, undefined]);
 });
+
+Deno.test("a crash after the rollback of a mistyped secret is remembered once the containers run again", async () => {
+  await using world = await fleetWith(stack(1), ["d1", "d2", "d3", "d4", "held"]);
+  await world.command("device hold held --reason repair");
+  world.flaws.set(2, { symptom: "crashes", afterS: 600 });
+  await apply(world, stack(2));
+  await world.run(10);
+  await world.setSecret(GROUP, "typo");
+  await world.run(1_020);
+  assertEquals(world.machines.get("d1")?.workload.statusOf("deployment")?.healthy, true);
+  const newcomer = await world.add("new", TRAITS);
+  await world.run(60);
+  assertEquals(newcomer.runs.deployment?.content, 1);
+});
