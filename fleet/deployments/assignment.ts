@@ -29,15 +29,15 @@ import {
 } from "../../contracts/deployments/deployment_rollout.ts";
 import { schemaNeededBy } from "../../contracts/deployments/entry_schema.ts";
 import type { DesiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import { type DeviceValues, valuesDigest } from "../../contracts/containers/secrets.ts";
+import type { DeviceValues } from "../../contracts/containers/secrets.ts";
 import { gateOf } from "../rollout/gate.ts";
 import type { Target } from "../rollout/target.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { latestLogins, namedBy, type ValueSource } from "../secrets/device_values.ts";
-import { isFailing, isSuspectUnstable, isUnstable, nextSuspect, suspectOf } from "./blame.ts";
+import { isFailing, isSuspectUnstable, nextSuspect, suspectOf } from "./blame.ts";
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
 import { isUnhealthy } from "./health.ts";
-import { parseContentName, ranWell } from "./ran_well.ts";
+import { ranWell } from "./ran_well.ts";
 import { changedAtMs, hasAnswered, type Report, reportedVersion, valuesMayFix } from "./reports.ts";
 import {
   deploymentChange,
@@ -286,15 +286,8 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Assignment 
   // Leave an offline device alone if it was sent a change that has not yet passed its rollout. That change could be why
   // it is offline, and another update would hide that cause.
   if (!isOnline && isSuspectUnstable(deployment, view)) return undefined;
-  const next = withValues(entry, values);
   const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
-  // Back on values that it has run well, a device with an unstable workload can fail only because of that workload. It
-  // leaves the rollout of values, because a crash would count against that rollout too.
-  const areValuesCleared = suspect === "values" && isUnstable(deployment, view, "version") &&
-    entry.ranWell.some((name) => parseContentName(name).values === valuesDigest(values));
-  const put = areValuesCleared
-    ? withDeviceHistory(deployment, view, defined({ ...next, round: undefined }), "version")
-    : withDeviceHistory(deployment, view, next, suspect);
+  const put = withDeviceHistory(deployment, view, withValues(entry, values), suspect);
   // These secrets and labels have already been rolled out successfully, so the device need not wait for a wave. Set
   // `reliesOn` anyway. It makes the operator check, before writing, that its copy of the rollout's state is current.
   return { put, reliesOn: ["values", "open"] };

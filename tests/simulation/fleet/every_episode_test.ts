@@ -11,3 +11,6 @@ testSeeds([90911]);
 
 // A restore forgets that a mistyped secret has restarted the containers of a wave.
 testSeeds([20270181]);
+
+// A secret is set back while some devices cannot download a good workload, which must still finish.
+testSeeds([2701613]);
