@@ -13,6 +13,7 @@ import type { TaskRun, TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import type { Advice } from "../display/blocks.ts";
 import type { FleetAccess } from "../ports/fleet_access.ts";
+import { isRefusal } from "./conditions.ts";
 
 type Operator = Pick<FleetAccess, "operatorInfo">;
 
@@ -68,21 +69,26 @@ export async function droppedFieldsProblem(
   return { text: `${problem} the containers without them; ${UPGRADE_OPERATOR}`, isCertain };
 }
 
-/** Whether a resource is a reboot task, or a schedule of reboots, that the operator has not processed yet. */
-export function isUnseenReboot(resource: TaskRun | TaskSchedule): boolean {
-  if (resource.kind === "TaskRun") return resource.spec.rebootV1 !== undefined && resource.status === undefined;
-  const { metadata, spec, status } = resource;
-  return spec.template.rebootV1 !== undefined && status?.observedGeneration !== metadata.generation;
+/**
+ * Whether a resource is a reboot task, or a schedule of reboots, that no operator has decoded yet. An operator that is
+ * too old for reboots either ignores such a resource, or writes a status that refuses its spec.
+ */
+export function isUndecodedReboot(resource: TaskRun | TaskSchedule): boolean {
+  const { rebootV1 } = resource.kind === "TaskRun" ? resource.spec : resource.spec.template;
+  const { metadata, status } = resource;
+  if (rebootV1 === undefined) return false;
+  if (status === undefined || isRefusal(status)) return true;
+  return resource.kind === "TaskSchedule" && status.observedGeneration !== metadata.generation;
 }
 
 /**
- * Returns the advice to upgrade the operator, if it is ignoring a reboot because it is too old. Callers show this
- * instead of the usual advice, which is to check that the operator is running.
+ * Returns the advice to upgrade the operator, if it starts no reboot because it is too old. Callers show this
+ * instead of the usual advice, which is to check that the operator is running, or to correct the spec.
  */
 export async function oldOperatorAdvice(
   resource: TaskRun | TaskSchedule,
   fleet: Operator,
 ): Promise<Advice[] | undefined> {
-  if (!isUnseenReboot(resource) || await hasOperatorCapability(fleet, REBOOT_V1) !== false) return undefined;
+  if (!isUndecodedReboot(resource) || await hasOperatorCapability(fleet, REBOOT_V1) !== false) return undefined;
   return [{ code: "NotAccepted", problem: TOO_OLD_FOR_REBOOTS, steps: [UPGRADE_OPERATOR] }];
 }

@@ -20,7 +20,7 @@ import { mayBeAtFault, offersUndo } from "../history/rollback_targets.ts";
 import { STAGED } from "../kinds/staged.ts";
 import { imagesChangedBy } from "../rollout/changed_images.ts";
 import { lateFromMs } from "../tasks/run_record.ts";
-import { hasOperatorCapability, isUnseenReboot } from "../resources/old_operator.ts";
+import { hasOperatorCapability, isUndecodedReboot } from "../resources/old_operator.ts";
 import { readChangesOfSample } from "./change_sample.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
 import { imageFindings, mayHaveImageFindings } from "./image_findings.ts";
@@ -174,9 +174,9 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
       overdue.push({ what: `The change to release/${name} has not taken effect`, sinceMs: Date.parse(change.at) });
     }
   }
-  const unseen = [...view.runs.values(), ...view.schedules.values()].filter(isUnseenReboot);
-  const isTooOld = unseen.length > 0 && await hasOperatorCapability(fleet, REBOOT_V1) === false;
-  view.tooNewForOperator = new Set(isTooOld ? unseen.map(({ metadata }) => metadata.uid) : []);
+  const undecoded = [...view.runs.values(), ...view.schedules.values()].filter(isUndecodedReboot);
+  const isTooOld = undecoded.length > 0 && await hasOperatorCapability(fleet, REBOOT_V1) === false;
+  view.tooNewForOperator = new Set(isTooOld ? undecoded.map(({ metadata }) => metadata.uid) : []);
   const heartbeat = await fleet.operatorHeartbeatTime();
   view.overdue = [...overdue, ...missedHeartbeats(view, heartbeat.found, listedAtMs)];
   return problem ?? heartbeat.problem;

@@ -160,6 +160,8 @@ export function resourceFindings(view: FleetView, nowMs: number, others: readonl
   const { deployments, releases, schedules } = view;
   const resources = [...releases.values(), ...deployments.values(), ...schedules.values()];
   const findings = [...resources, ...reportedRuns(view, nowMs)].flatMap((resource): Finding[] => {
+    // The remedy is to upgrade the operator, not to correct the spec, and another check says so.
+    if (view.tooNewForOperator.has(resource.metadata.uid)) return [];
     const subject = subjectOf(resource);
     const describe = describeAction(KINDS[resource.kind].singular, resource.metadata.name);
     const common = {
