@@ -201,14 +201,8 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Assignme
   if (bringsUntriedValues(deployment, view)) return workloadWithUntriedValues(deployment, view, put);
   const isSafe = isOnline || isStableVersion(deployment) || couldWithdraw(deployment, view, put);
   if (!isSafe) return undefined;
-  if (reportedUntriedValues(deployment, view) === undefined) return { put, reliesOn: ["version", "open"] };
-  // The device must stay in the round of the secret that it has already, so wait until that round has an ID.
-  if (view.standing.edit !== undefined) return undefined;
-  const suspect = isFailing(deployment, view) && !isUntried(deployment, put) ? "values" : "version";
-  return {
-    put: defined({ ...put, round: deployment.records.values?.round?.id, suspect }),
-    reliesOn: ["version", "open"],
-  };
+  if (reportedUntriedValues(deployment, view) !== undefined) return workloadKeepingUntriedValues(deployment, view, put);
+  return { put, reliesOn: ["version", "open"] };
 }
 
 /** Whether the spec's workload in `put` is new to the device, and not stable either. */
@@ -230,6 +224,19 @@ function workloadWithUntriedValues(
   const suspect = put.suspect ?? likelyCause;
   const round = deployment.records.values?.round?.id;
   return { put: defined({ ...put, round, suspect }), reliesOn: ["values", "open"] };
+}
+
+/** Sends the workload in `put` to a device that took an untried secret or label before a restore, and still has it. */
+function workloadKeepingUntriedValues(
+  deployment: StagedDeployment,
+  view: Assignee,
+  put: StagedEntry,
+): Assignment | undefined {
+  // The device must stay in the round of that secret, so wait until the round has an ID.
+  if (view.standing.edit !== undefined) return undefined;
+  const suspect = isFailing(deployment, view) && !isUntried(deployment, put) ? "values" : "version";
+  const round = deployment.records.values?.round?.id;
+  return { put: defined({ ...put, round, suspect }), reliesOn: ["version", "open"] };
 }
 
 /** Whether the entry `put`, once written for an offline device, could still be withdrawn if the rollout stopped. */
