@@ -63,29 +63,38 @@ Deno.test("a dead device that was quiet in the backup is found out one long inte
   }
 });
 
+/** A fleet of 24 devices that runs workload 1 with the secret `first`, and a backup of it. */
+async function backedUpFleet(world: World) {
+  const traits = { build: BUILDS[0], isOld: false, installS: 5 };
+  for (let index = 0; index < 24; index++) await world.add(`d${index}`, traits);
+  const deploy = async (content: number, soakSeconds = 0) =>
+    world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", content), soakSeconds }));
+  await world.startOperator();
+  await world.run(35);
+  await world.setSecret("--group edge", "first");
+  await deploy(1);
+  await world.run(45);
+  const backup = world.backUp();
+  const restore = async (content: number, secret: string) => {
+    await world.restore(backup);
+    await deploy(content);
+    await world.setSecret("--group edge", secret);
+    await world.run(35);
+  };
+  const having = (secret: string) => [...world.machines.values()].filter((one) => one.secret === secret).length;
+  return { deploy, having, restore };
+}
+
 for (const [what, content] of [["a workload that is half rolled out", 2], ["the backup's workload", 1]] as const) {
   Deno.test(`a secret that is mistyped after a restore reaches ten devices at most, together with ${what}`, async () => {
     await using world = new World(100);
-    const traits = { build: BUILDS[0], isOld: false, installS: 5 };
-    for (let index = 0; index < 24; index++) await world.add(`d${index}`, traits);
-    const deploy = async (content: number, soakSeconds: number) =>
-      world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", content), soakSeconds }));
-    const having = (secret: string) => [...world.machines.values()].filter((one) => one.secret === secret).length;
-    await world.startOperator();
-    await world.run(35);
-    await world.setSecret("--group edge", "first");
-    await deploy(1, 0);
-    await world.run(45);
-    const backup = world.backUp();
+    const { deploy, having, restore } = await backedUpFleet(world);
     await world.setSecret("--group edge", "second");
     await world.run(45);
     await deploy(2, content === 2 ? 60 : 0);
     await world.run(45);
 
-    await world.restore(backup);
-    await deploy(content, 0);
-    await world.setSecret("--group edge", "typo");
-    await world.run(35);
+    await restore(content, "typo");
     await world.startOperator();
     await world.run(90);
     // The backup's secret may have been revoked, so the other devices must not get that either.
@@ -125,28 +134,6 @@ Deno.test("a retry after a restore gives no device the old secret that its repor
   const { ready } = (await world.store.get("FleetDeployment", "web"))?.status ?? {};
   assertEquals([[...secrets], ready], [["second"], 1]);
 });
-
-/** A fleet of 24 devices that runs workload 1 with the secret `first`, and a backup of it. */
-async function backedUpFleet(world: World) {
-  const traits = { build: BUILDS[0], isOld: false, installS: 5 };
-  for (let index = 0; index < 24; index++) await world.add(`d${index}`, traits);
-  const deploy = async (content: number) =>
-    world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", content), soakSeconds: 0 }));
-  await world.startOperator();
-  await world.run(35);
-  await world.setSecret("--group edge", "first");
-  await deploy(1);
-  await world.run(45);
-  const backup = world.backUp();
-  const restore = async (content: number, secret: string) => {
-    await world.restore(backup);
-    await deploy(content);
-    await world.setSecret("--group edge", secret);
-    await world.run(35);
-  };
-  const having = (secret: string) => [...world.machines.values()].filter((one) => one.secret === secret).length;
-  return { deploy, having, restore };
-}
 
 for (const [what, before, after] of [["a new workload", 1, 2], ["the backup's workload", 2, 1]] as const) {
   Deno.test(`a mistyped secret that a restore has forgotten spreads no further with ${what}`, async () => {

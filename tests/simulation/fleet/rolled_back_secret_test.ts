@@ -27,6 +27,18 @@ async function fleetWith(spec: object, ids = ["d1", "d2", "d3", "d4"]): Promise<
   return world;
 }
 
+/** Devices that have just taken a workload that will crash after `afterS` seconds, and then a mistyped secret. */
+async function fleetWithCrashAndTypo(workload: Workload, afterS: number): Promise<World> {
+  const world = await fleetWith(workload(1), ["d1", "d2", "d3", "d4", "held"]);
+  // A new device gets the first secret only while another device still uses it.
+  await world.command("device hold held --reason repair");
+  world.flaws.set(2, { symptom: "crashes", afterS });
+  await apply(world, workload(2));
+  await world.run(10);
+  await world.setSecret(GROUP, "typo");
+  return world;
+}
+
 async function holdOf(world: World) {
   const { rollout, valueChange } = (await world.store.get("FleetDeployment", "web"))?.status ?? {};
   return [rollout?.hold?.reason, valueChange === undefined ? "workload" : "secret"];
@@ -34,13 +46,7 @@ async function holdOf(world: World) {
 
 for (const [name, workload] of Object.entries({ container: single, stack })) {
   Deno.test(`a ${name} that crashes after the rollback of a mistyped secret reaches no new device`, async () => {
-    await using world = await fleetWith(workload(1), ["d1", "d2", "d3", "d4", "held"]);
-    // A new device gets the first secret only while another device still uses it.
-    await world.command("device hold held --reason repair");
-    world.flaws.set(2, { symptom: "crashes", afterS: 240 });
-    await apply(world, workload(2));
-    await world.run(10);
-    await world.setSecret(GROUP, "typo");
+    await using world = await fleetWithCrashAndTypo(workload, 240);
     await world.run(900);
     const newcomer = await world.add("new", TRAITS);
     await world.run(60);
@@ -90,12 +96,7 @@ Deno.test("a device does not report the crashes of an earlier workload as those 
 });
 
 Deno.test("a crash after the rollback of a mistyped secret is remembered once the containers run again", async () => {
-  await using world = await fleetWith(stack(1), ["d1", "d2", "d3", "d4", "held"]);
-  await world.command("device hold held --reason repair");
-  world.flaws.set(2, { symptom: "crashes", afterS: 600 });
-  await apply(world, stack(2));
-  await world.run(10);
-  await world.setSecret(GROUP, "typo");
+  await using world = await fleetWithCrashAndTypo(stack, 600);
   await world.run(1_020);
   assertEquals(world.machines.get("d1")?.workload.statusOf("deployment")?.healthy, true);
   const newcomer = await world.add("new", TRAITS);
