@@ -1,29 +1,38 @@
 /**
  * Warns when the running operator program is too old for a feature. Old versions cannot decode reboot tasks, and they
- * ignore change windows and newer fields of a container. No resource's status shows this, so the check reads the list of
- * features that the operator publishes.
+ * ignore change windows and newer fields of a container. A resource's status does not show why, so the check reads the
+ * list of features that the operator publishes.
  *
  * @module
  */
 import { CHECKOUT_ENTRY_SCHEMA, entrySchemaOf } from "../../contracts/deployments/entry_schema.ts";
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import { CHANGE_WINDOW_V1, ENTRY_SCHEMA_V6 } from "../../contracts/resources/operator_info.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { REBOOT_V1 } from "../../contracts/updater/reboot.ts";
-import type { TaskRun, TaskRunSpec } from "../../contracts/tasks/task_run.ts";
-import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
+import type { TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import type { Advice } from "../display/blocks.ts";
 import type { FleetAccess } from "../ports/fleet_access.ts";
-import { isRefusal } from "./conditions.ts";
+import type { ResourceOf } from "../ports/resource_store.ts";
 
 type Operator = Pick<FleetAccess, "operatorInfo">;
 
+/** The features that the operator supports. Undefined if it has no readable record; version 0.1.0 writes none. */
+export type Capabilities = readonly string[] | undefined;
+
 export const TOO_OLD_FOR_REBOOTS = "fleet-operator is too old for reboots, and starts none";
+const TOO_OLD_FOR_WINDOWS = "fleet-operator is too old for change windows, and changes devices at any hour";
+const TOO_OLD_FOR_FIELDS = "fleet-operator is too old for init and checkout, and sends containers without them";
 export const UPGRADE_OPERATOR = "upgrade fleet-operator, and on Kubernetes its CRDs";
 
-/** Whether the operator supports a feature. Undefined if it has no readable record; version 0.1.0 writes none. */
-export async function hasOperatorCapability(fleet: Operator, capability: string): Promise<boolean | undefined> {
+export async function operatorCapabilities(fleet: Operator): Promise<Capabilities> {
   const info = await fleet.operatorInfo();
-  return info.kind === "value" ? info.value.capabilities?.includes(capability) === true : undefined;
+  return info.kind === "value" ? info.value.capabilities ?? [] : undefined;
+}
+
+/** Whether the operator supports a feature. Undefined if its capabilities are unknown. */
+export async function hasOperatorCapability(fleet: Operator, capability: string): Promise<boolean | undefined> {
+  return (await operatorCapabilities(fleet))?.includes(capability);
 }
 
 /** A warning if any of these task specs is a reboot, and the operator may be too old for reboots. */
@@ -69,26 +78,34 @@ export async function droppedFieldsProblem(
   return { text: `${problem} the containers without them; ${UPGRADE_OPERATOR}`, isCertain };
 }
 
-/**
- * Whether a resource is a reboot task, or a schedule of reboots, that no operator has decoded yet. An operator that is
- * too old for reboots either ignores such a resource, or writes a status that refuses its spec.
- */
-export function isUndecodedReboot(resource: TaskRun | TaskSchedule): boolean {
-  const { rebootV1 } = resource.kind === "TaskRun" ? resource.spec : resource.spec.template;
-  const { metadata, status } = resource;
-  if (rebootV1 === undefined) return false;
-  if (status === undefined || isRefusal(status)) return true;
-  return resource.kind === "TaskSchedule" && status.observedGeneration !== metadata.generation;
+/** Whether a resource is an unfinished reboot task, or a schedule of reboots, that the operator is too old to decode. */
+export function isUndecodableReboot(resource: ResourceOf[ResourceKind], capabilities: Capabilities): boolean {
+  if (!lacks(capabilities, REBOOT_V1)) return false;
+  if (resource.kind === "TaskSchedule") return resource.spec.template.rebootV1 !== undefined;
+  // The status cannot tell: an old operator may refuse the spec, ignore it, or leave what a newer one has written.
+  return resource.kind === "TaskRun" && resource.spec.rebootV1 !== undefined &&
+    resource.status?.completedAt === undefined;
 }
 
-/**
- * Returns the advice to upgrade the operator, if it starts no reboot because it is too old. Callers show this
- * instead of the usual advice, which is to check that the operator is running, or to correct the spec.
- */
-export async function oldOperatorAdvice(
-  resource: TaskRun | TaskSchedule,
-  fleet: Operator,
-): Promise<Advice[] | undefined> {
-  if (!isUndecodedReboot(resource) || await hasOperatorCapability(fleet, REBOOT_V1) !== false) return undefined;
-  return [{ code: "NotAccepted", problem: TOO_OLD_FOR_REBOOTS, steps: [UPGRADE_OPERATOR] }];
+/** Lists the features of a resource that the operator is too old for, each as a sentence that gives the consequence. */
+export function oldOperatorProblems(resource: ResourceOf[ResourceKind], capabilities: Capabilities): string[] {
+  if (isUndecodableReboot(resource, capabilities)) return [TOO_OLD_FOR_REBOOTS];
+  if (resource.kind !== "FleetDeployment") return [];
+  const { podmanV0, window } = resource.spec;
+  const problems: string[] = [];
+  if (lacks(capabilities, CHANGE_WINDOW_V1) && window !== undefined) problems.push(TOO_OLD_FOR_WINDOWS);
+  if (lacks(capabilities, ENTRY_SCHEMA_V6) && entrySchemaOf(podmanV0) >= CHECKOUT_ENTRY_SCHEMA) {
+    problems.push(TOO_OLD_FOR_FIELDS);
+  }
+  return problems;
+}
+
+/** Returns the advice to upgrade the operator, for each feature of the resource that it is too old for. */
+export async function oldOperatorAdvice(resource: ResourceOf[ResourceKind], fleet: Operator): Promise<Advice[]> {
+  const problems = oldOperatorProblems(resource, await operatorCapabilities(fleet));
+  return problems.map((problem) => ({ code: "NotAccepted", problem, steps: [UPGRADE_OPERATOR] }));
+}
+
+function lacks(capabilities: Capabilities, capability: string): boolean {
+  return capabilities !== undefined && !capabilities.includes(capability);
 }

@@ -131,6 +131,7 @@ async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAcces
     ["Reason", `${lastSkipped.reason}: ${lastSkipped.message}`],
   ];
   const lines = ticks.map((tick) => `${tickText(tick)} UTC (in ${age(Date.parse(tick) - nowMs)})`);
+  const upgradeAdvice = await oldOperatorAdvice(schedule, fleet);
   return {
     data: { schedule, nextTicks: ticks },
     blocks: [
@@ -140,7 +141,7 @@ async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAcces
       section("Last skipped", { fields: skipped }),
       conditionsSection(conditions, nowMs),
     ],
-    advice: await oldOperatorAdvice(schedule, fleet) ?? [...scheduleAdvice(schedule, nowMs)],
+    advice: upgradeAdvice.length > 0 ? upgradeAdvice : [...scheduleAdvice(schedule, nowMs)],
   };
 }
 

@@ -8,7 +8,6 @@ import { OPERATOR_HEARTBEAT_MS } from "../../contracts/core/limits.ts";
 import { workloadIdentity } from "../../contracts/deployments/deployment_rollout.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { TaskRun } from "../../contracts/tasks/task_run.ts";
-import { REBOOT_V1 } from "../../contracts/updater/reboot.ts";
 import { deviceFault, isUnhealthy } from "../deployments/health.ts";
 import { deploymentOutcome, foundReport } from "../deployments/reports.ts";
 import { deviceProblems, hasDeviceHoldCondition, isSymptom } from "../devices/health/health.ts";
@@ -20,7 +19,7 @@ import { mayBeAtFault, offersUndo } from "../history/rollback_targets.ts";
 import { STAGED } from "../kinds/staged.ts";
 import { imagesChangedBy } from "../rollout/changed_images.ts";
 import { lateFromMs } from "../tasks/run_record.ts";
-import { hasOperatorCapability, isUndecodedReboot } from "../resources/old_operator.ts";
+import { operatorCapabilities } from "../resources/old_operator.ts";
 import { readChangesOfSample } from "./change_sample.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
 import { imageFindings, mayHaveImageFindings } from "./image_findings.ts";
@@ -153,7 +152,7 @@ export async function readControlPlaneState(view: FleetView, fleet: FleetAccess)
  *
  * - a device is still marked online although its heartbeats have stopped;
  * - an edit to a release has not taken effect;
- * - a reboot task is ignored because the operator is too old;
+ * - the operator is too old for some features;
  * - the operator's own heartbeats have stopped.
  */
 export async function readOverdueWork(view: FleetView, fleet: FleetAccess, listedAtMs: number): Problem {
@@ -174,9 +173,7 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
       overdue.push({ what: `The change to release/${name} has not taken effect`, sinceMs: Date.parse(change.at) });
     }
   }
-  const undecoded = [...view.runs.values(), ...view.schedules.values()].filter(isUndecodedReboot);
-  const isTooOld = undecoded.length > 0 && await hasOperatorCapability(fleet, REBOOT_V1) === false;
-  view.tooNewForOperator = new Set(isTooOld ? undecoded.map(({ metadata }) => metadata.uid) : []);
+  view.operatorCapabilities = await operatorCapabilities(fleet);
   const heartbeat = await fleet.operatorHeartbeatTime();
   view.overdue = [...overdue, ...missedHeartbeats(view, heartbeat.found, listedAtMs)];
   return problem ?? heartbeat.problem;

@@ -5,14 +5,13 @@
  */
 import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule, TaskScheduleStatus } from "../../contracts/tasks/task_schedule.ts";
-import { shell } from "../../lib/shell_command.ts";
 import { counted, someNames } from "../display/format.ts";
 import { deleteAction, describeAction, devicesAction, hint, resumeScheduleAction } from "../display/suggestions.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { stopText } from "../schedules/kind.ts";
 import { activeStop } from "../schedules/schedule_plan.ts";
 import { taskAdvice } from "../tasks/kind.ts";
-import { TOO_OLD_FOR_REBOOTS, UPGRADE_OPERATOR } from "../resources/old_operator.ts";
+import { isUndecodableReboot } from "../resources/old_operator.ts";
 import { workloadOf } from "../tasks/registry.ts";
 import { isRefusedCopy } from "../tasks/restored_runs.ts";
 import { isTimeout } from "../tasks/run_state.ts";
@@ -39,26 +38,12 @@ const RUN_FAILED_SHOWN_MS = 3 * 24 * 3_600_000;
 export const SCHEDULE_LATE_AFTER_MS = 15 * 60_000;
 
 export function taskFindings(view: FleetView, nowMs: number): Finding[] {
+  const schedules = view.schedules.values().filter((one) => !isUndecodableReboot(one, view.operatorCapabilities));
   return [
     ...reportedRuns(view, nowMs).flatMap((run) => [...runFindings(run, view, nowMs)]),
-    ...view.schedules.values().flatMap((schedule) => scheduleFindings(schedule, nowMs)),
+    ...schedules.flatMap((schedule) => scheduleFindings(schedule, nowMs)),
     ...patchFindings(view, nowMs),
-    ...[...view.runs.values(), ...view.schedules.values()]
-      .filter(({ metadata }) => view.tooNewForOperator.has(metadata.uid)).map(oldOperatorFinding),
   ];
-}
-
-function oldOperatorFinding(resource: TaskRun | TaskSchedule): Finding {
-  return {
-    code: "NotAccepted",
-    urgent: false,
-    subject: `${resource.kind === "TaskRun" ? "task" : "schedule"}/${resource.metadata.name}`,
-    what: TOO_OLD_FOR_REBOOTS,
-    why: [],
-    since: resource.metadata.creationTimestamp,
-    next: `No device reboots until you ${UPGRADE_OPERATOR}`,
-    command: shell`fleetctl version`,
-  };
 }
 
 /**

@@ -127,6 +127,7 @@ async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promi
     ["left-out", status.incapable, "busy"],
   ];
   const leftOut = status?.reason === "CanaryIncapable" ? (await fleet.task(metadata.uid)).leftOut : null;
+  const upgradeAdvice = await oldOperatorAdvice(task, fleet);
   return {
     data: { task },
     blocks: [
@@ -134,8 +135,9 @@ async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promi
       countsSection(shell`fleetctl task devices ${metadata.name}`, counts),
       conditionsSection(status?.conditions, nowMs),
     ],
-    advice: await oldOperatorAdvice(task, fleet) ??
-      [...await canaryAdvice(task, nowMs, fleet), ...taskAdvice(task, leftOut ?? [])],
+    advice: upgradeAdvice.length > 0
+      ? upgradeAdvice
+      : [...await canaryAdvice(task, nowMs, fleet), ...taskAdvice(task, leftOut ?? [])],
   };
 }
 

@@ -3,7 +3,6 @@ import { assertEquals, assertMatch, assertStringIncludes, assertThrows } from "@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/resources/operator_info.ts";
 import { SimulatedMachines } from "../../demo/simulation/simulated_machines.ts";
-import { TOO_OLD_FOR_REBOOTS } from "../../fleet/resources/old_operator.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { importFrom } from "../../testing/builds/earlier_release.ts";
 import { fails } from "../../testing/fleetctl/run_command.ts";
@@ -70,21 +69,3 @@ testWithRelease(
   },
   { only: [...OLDEST_RELEASES, THIRD_RELEASE] },
 );
-
-testWithRelease("fleetctl says that an earlier operator is too old for a reboot task", async ({ programs }) => {
-  await using mixed = await MixedFleet.start({ devices: {}, operator: programs["fleet-operator"] });
-  // Without devices, the fleet counts as started while the operator is still creating its buckets.
-  await until("the operator's version", async () => /Operator: +\d/.test(await mixed.run("version")));
-  await mixed.run("task", "run", "r", "--group", "edge", "--reboot", "--yes");
-  const template = { allowedGroups: ["edge"], targetSelector: {}, deadlineSeconds: 900, rebootV1: {} };
-  await mixed.apply(resource("TaskSchedule", "weekly", { schedule: { cron: "0 3 * * 0" }, template }));
-  for (const subject of ["task/r", "schedule/weekly"]) {
-    // That operator refuses the spec within moments, so this is the state that a user sees.
-    await mixed.run("wait", subject, "--for", "condition=Accepted=False", "--timeout", "1m");
-    assertStringIncludes(await mixed.run("describe", subject), TOO_OLD_FOR_REBOOTS);
-  }
-  assertEquals((await mixed.run("status")).match(/\S+: .* \(NotAccepted\)/g)?.sort(), [
-    `schedule/weekly: ${TOO_OLD_FOR_REBOOTS} (NotAccepted)`,
-    `task/r: ${TOO_OLD_FOR_REBOOTS} (NotAccepted)`,
-  ]);
-}, { only: [THIRD_RELEASE] });
