@@ -11,15 +11,17 @@ import { subjectOf } from "./resource_health.ts";
 
 export function oldOperatorFindings({ deployments, operatorCapabilities, runs, schedules }: FleetView): Finding[] {
   return [...deployments.values(), ...runs.values(), ...schedules.values()].flatMap((resource): Finding[] => {
-    const [what, ...others] = oldOperatorProblems(resource, operatorCapabilities);
-    if (what === undefined) return [];
-    const consequence = resource.kind === "FleetDeployment" ? "Part of its spec is ignored" : "No device reboots";
+    const problems = oldOperatorProblems(resource, operatorCapabilities);
+    if (problems.length === 0) return [];
+    const consequence = resource.kind === "FleetDeployment"
+      ? "Part of its spec is ignored"
+      : "No device is told to reboot";
     return [{
       code: "NotAccepted",
       urgent: false,
       subject: subjectOf(resource),
-      what,
-      why: others,
+      what: problems.join("; "),
+      why: [],
       since: undefined,
       next: `${consequence} until you ${UPGRADE_OPERATOR}`,
       command: shell`fleetctl version`,
