@@ -54,7 +54,7 @@ export function targetOf(deployment: StagedDeployment, view: WorkloadView, progr
   const crashesOnStable = hasCrashed(report) && !isSuspectUnstable(deployment, view);
   return {
     stage,
-    problem: hasFailed ? problemOf(view) : undefined,
+    problem: hasFailed ? problemOf(view, part) : undefined,
     fault: hasFailed ? faultOf(deployment, view, part) : undefined,
     hasRestarted: report?.reason === "ContainerRestarts" || report?.restartedAfterRollback === true,
     prior: priorStateOf(deployment, view, progress),
@@ -91,7 +91,9 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
   return isEntryUndelivered(view) && canWithdraw(deployment, view) ? "due" : "underWay";
 }
 
-function problemOf({ report }: WorkloadView): string | undefined {
+function problemOf({ report }: WorkloadView, part: Part): string | undefined {
+  // The error in such a report is that of the secret, and says nothing about the workload's crashes.
+  if (part === "version" && report?.restartedAfterRollback) return "restarted after rolling back a secret or label";
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
   return joined([what, report?.error ?? report?.reason], ": ");
 }

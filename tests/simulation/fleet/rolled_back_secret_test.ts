@@ -103,3 +103,15 @@ Deno.test("a crash after the rollback of a mistyped secret is remembered once th
   await world.run(60);
   assertEquals(newcomer.runs.deployment?.content, 1);
 });
+
+Deno.test("a workload that crashes on its canary is not held with the error of a mistyped secret", async () => {
+  await using world = await fleetWith(single(1));
+  await world.command("label device d1 canary=true");
+  world.flaws.set(2, { symptom: "crashes", afterS: 240 });
+  await apply(world, { ...single(2), soakSeconds: 3_600 });
+  await world.run(10);
+  await world.setSecret(GROUP, "typo");
+  await world.run(900);
+  assertEquals(await holdOf(world), ["CanaryFailed", "workload"]);
+  assertStringIncludes((await world.fleetctl("status")).out, "d1 restarted after rolling back a secret or label");
+});
