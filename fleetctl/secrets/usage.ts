@@ -4,15 +4,17 @@
  *
  * @module
  */
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { SecretRef } from "../../contracts/history/stored_secret.ts";
-import { entryState, foundReport } from "../../fleet/deployments/reports.ts";
+import { areLatestValues } from "../../fleet/deployments/recovery.ts";
+import { entryState, foundReport, type Report } from "../../fleet/deployments/reports.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
-import { type DeploymentOnDevice, type FleetAccess } from "../../fleet/ports/fleet_access.ts";
-import { grantedGroups } from "../../fleet/resources/placement.ts";
+import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
+import { grantedGroups, isPlacedOn } from "../../fleet/resources/placement.ts";
 import { type KnownSecret, SecretCatalog } from "../../fleet/secrets/catalog.ts";
 import { latestValues, memberOf, namedBy, sourceOf, takesSecrets } from "../../fleet/secrets/device_values.ts";
 import { byName } from "../changes/plan.ts";
@@ -25,29 +27,56 @@ interface Use {
 }
 
 /**
+ * A deployment that a device runs although NATS has no desired state for it. After a restore, a device stays like that
+ * until its wave comes.
+ */
+interface ReportedUse {
+  readonly device: Device;
+  readonly workload: PodmanV0;
+  readonly report: Report;
+}
+
+interface Usage {
+  readonly uses: readonly Use[];
+  readonly reported: readonly ReportedUse[];
+}
+
+/**
  * Reads each deployment on each device, with its desired state and whether it is ready.
  *
  * @param deviceId If given, only this device is read
  */
-export async function readUses(fleet: FleetAccess, deviceId?: string): Promise<Use[]> {
+export async function readUsage(fleet: FleetAccess, deviceId?: string): Promise<Usage> {
   const { store } = fleet;
   const listed = deviceId === undefined ? await store.list("Device") : [await store.get("Device", deviceId)];
   const devices = byName(listed.filter((device) => device !== null));
+  const deployments = new Map(
+    (await store.list("FleetDeployment")).map((one) => [resourceIdentity(one.metadata).uid, one]),
+  );
   const scopes = deviceId === undefined
-    ? (await store.list("FleetDeployment")).map(({ metadata }) => ({ deploymentId: resourceIdentity(metadata).uid }))
+    ? Array.from(deployments.keys(), (deploymentId) => ({ deploymentId }))
     : [{ deviceId }];
-  const useOf = ({ deviceId, entry, status }: DeploymentOnDevice): Use[] => {
-    const device = devices.get(deviceId);
-    if (device === undefined || entry === undefined) return [];
-    return [{ device, entry, isReady: entryState(entry, foundReport({ status })) === "ready" }];
-  };
-  const uses: Use[][] = [];
-  for (const scope of scopes) uses.push((await fleet.deployments(scope)).found.flatMap(useOf));
-  return uses.flat();
+  const uses: Use[] = [];
+  const reported: ReportedUse[] = [];
+  for (const scope of scopes) {
+    for (const found of (await fleet.deployments(scope)).found) {
+      const device = devices.get(found.deviceId);
+      if (device === undefined) continue;
+      const { entry } = found;
+      const report = foundReport(found);
+      const deployment = deployments.get(found.deploymentId);
+      if (entry !== undefined) {
+        uses.push({ device, entry, isReady: entryState(entry, report) === "ready" });
+      } else if (report !== undefined && deployment !== undefined && isPlacedOn(deployment, device)) {
+        reported.push({ device, workload: deployment.spec.podmanV0, report });
+      }
+    }
+  }
+  return { uses, reported };
 }
 
-function namesIn({ document: { podmanV0 } }: DeviceEntry, type: SecretRef["type"]): readonly string[] {
-  return type === "secret" ? namedBy(podmanV0).secrets : namedBy(podmanV0).registries;
+function namesIn(workload: PodmanV0, type: SecretRef["type"]): readonly string[] {
+  return type === "secret" ? namedBy(workload).secrets : namedBy(workload).registries;
 }
 
 function versionIn({ document }: DeviceEntry, { name, type }: Pick<SecretRef, "name" | "type">): string | undefined {
@@ -61,25 +90,39 @@ function versionIn({ document }: DeviceEntry, { name, type }: Pick<SecretRef, "n
 type Users = Record<"devices" | "earlier", Set<string>>;
 
 /** Finds the devices that use each secret. A secret that no device uses has no entry in the result. */
-export function usersOf(secrets: readonly KnownSecret[], uses: readonly Use[]): Map<KnownSecret, Users> {
+export function usersOf(secrets: readonly KnownSecret[], { reported, uses }: Usage): Map<KnownSecret, Users> {
   const catalog = new SecretCatalog(secrets);
   const users = new Map<KnownSecret, Users>();
+  const count = (secret: KnownSecret, device: Device, isCurrent: boolean) => {
+    const found = users.get(secret) ?? { devices: new Set(), earlier: new Set() };
+    users.set(secret, found);
+    found.devices.add(device.metadata.name);
+    if (!isCurrent) found.earlier.add(device.metadata.name);
+  };
   for (const { device, entry, isReady } of uses) {
-    for (const type of ["secret", "login"] as const) {
-      for (const name of namesIn(entry, type)) {
-        const version = versionIn(entry, { type, name });
-        const [due] = catalog.candidates(type, name, sourceOf(device, grantedGroups(device), catalog));
-        for (const secret of [due, catalog.ofVersion(version ?? "")].filter((one) => one !== undefined)) {
-          const found = users.get(secret) ?? { devices: new Set(), earlier: new Set() };
-          users.set(secret, found);
-          found.devices.add(device.metadata.name);
-          const isCurrent = version === secret.versions[0]?.version && (isReady || type === "login");
-          if (!isCurrent) found.earlier.add(device.metadata.name);
-        }
+    const source = sourceOf(device, grantedGroups(device), catalog);
+    for (const { name, type } of refsIn(entry.document.podmanV0)) {
+      const version = versionIn(entry, { type, name });
+      const [due] = catalog.candidates(type, name, source);
+      for (const secret of [due, catalog.ofVersion(version ?? "")].filter((one) => one !== undefined)) {
+        count(secret, device, version === secret.versions[0]?.version && (isReady || type === "login"));
       }
     }
   }
+  for (const { device, report, workload } of reported) {
+    const source = sourceOf(device, grantedGroups(device), catalog);
+    // A report has one digest for all secrets, and nothing about logins. In doubt, the device has an earlier value.
+    const hasLatest = report.phase === "ready" && areLatestValues(report.values, workload, source);
+    for (const { name, type } of refsIn(workload)) {
+      const [due] = catalog.candidates(type, name, source);
+      if (due !== undefined) count(due, device, hasLatest && type === "secret");
+    }
+  }
   return users;
+}
+
+function refsIn(workload: PodmanV0): Pick<SecretRef, "name" | "type">[] {
+  return (["secret", "login"] as const).flatMap((type) => namesIn(workload, type).map((name) => ({ name, type })));
 }
 
 /** What a change of a secret or login does to one deployment that uses it, on one device. */
@@ -89,7 +132,7 @@ function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretC
   const { name, type } = changed;
   const source = sourceOf(device, grantedGroups(device), catalog);
   const isSetFor = changed.device === source.id || source.groups.includes(changed.group ?? "");
-  if (!isSetFor || !namesIn(entry, type).includes(name)) return undefined;
+  if (!isSetFor || !namesIn(entry.document.podmanV0, type).includes(name)) return undefined;
   const [[due], assigned] = [catalog.candidates(type, name, source), versionIn(entry, changed)];
   if (changed.versions.length > 0 && due !== changed) return "overridden";
   if (!takesSecrets(source)) return due && device.status?.agentVersion !== undefined ? "tooOld" : undefined;

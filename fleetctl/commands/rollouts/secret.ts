@@ -27,7 +27,7 @@ import { note, say, sayAside, withProgress } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { stampOf, withNewValue } from "../../secrets/own_secrets.ts";
 import { readValue, type ValueOptions } from "../../secrets/read_value.ts";
-import { delaysOf, type Preview, previewOf, readUses, usersOf } from "../../secrets/usage.ts";
+import { delaysOf, type Preview, previewOf, readUsage, usersOf } from "../../secrets/usage.ts";
 import { takeTimeout, waitCommand } from "../resources/wait.ts";
 import { tableLayout } from "../listing.ts";
 
@@ -277,7 +277,8 @@ async function review(
 function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): Promise<Preview> {
   return withProgress(terminal, "reading the fleet", async () => {
     const delays = delaysOf(await fleet.store.list("FleetDeployment"), next.versions[0]?.isRestored === true);
-    return previewOf(withoutValues(next), await fleet.secrets.list(), await readUses(fleet, next.device), delays);
+    const { uses } = await readUsage(fleet, next.device);
+    return previewOf(withoutValues(next), await fleet.secrets.list(), uses, delays);
   });
 }
 
@@ -337,8 +338,10 @@ async function waitUntilReady(
 
 async function listCommand({ output }: OutputOptions, { fleet, terminal }: CommandContext): Promise<ExitCode> {
   const secrets = (await fleet.secrets.list()).filter(({ versions }) => versions.length > 0);
-  const uses = secrets.length === 0 ? [] : await withProgress(terminal, "reading the fleet", () => readUses(fleet));
-  const users = usersOf(secrets, uses);
+  const usage = secrets.length === 0
+    ? { uses: [], reported: [] }
+    : await withProgress(terminal, "reading the fleet", () => readUsage(fleet));
+  const users = usersOf(secrets, usage);
   const items = secrets.map((secret) => {
     const { versions: [latest], ...ref } = secret;
     const { devices, earlier = [] } = users.get(secret) ?? {};

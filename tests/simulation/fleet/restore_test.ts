@@ -194,3 +194,21 @@ Deno.test("a bad fix for a forgotten workload reaches ten devices, although a fo
   await world.run(240);
   assertEquals(reached.size, 10);
 });
+
+Deno.test("secret list counts the devices that wait for their wave with an earlier value after a restore", async () => {
+  await using world = new World(100);
+  const { having, restore } = await backedUpFleet(world);
+  const counts = async () => {
+    const [{ devices, earlier }] = JSON.parse((await world.fleetctl("secret list -o json")).out).items;
+    return { devices, earlier: earlier.length };
+  };
+  await restore(1, "typo");
+  assertEquals(await counts(), { devices: 24, earlier: 24 });
+  await world.startOperator();
+  await world.run(120);
+  assertEquals([having("first"), await counts()], [14, { devices: 24, earlier: 24 }]);
+
+  await world.setSecret("--group edge", "second");
+  await world.run(300);
+  assertEquals(await counts(), { devices: 24, earlier: 0 });
+});
