@@ -22,27 +22,29 @@ import { byName } from "../changes/plan.ts";
 /** One deployment on one device. */
 interface Use {
   readonly device: Device;
+  /** The deployment's name. */
+  readonly deployment: string;
+  readonly workload: PodmanV0;
+}
+
+/** A use for which NATS has the device's desired state. */
+interface AssignedUse extends Use {
   readonly entry: DeviceEntry;
   readonly isReady: boolean;
 }
 
-/**
- * A deployment that a device runs although NATS has no desired state for it. After a restore, a device stays like that
- * until its wave comes.
- */
-interface ReportedUse {
-  readonly device: Device;
-  readonly workload: PodmanV0;
+/** A use that only the device's report shows. After a restore, a device has no desired state until its wave comes. */
+interface ReportedUse extends Use {
   readonly report: Report;
 }
 
 interface Usage {
-  readonly uses: readonly Use[];
+  readonly assigned: readonly AssignedUse[];
   readonly reported: readonly ReportedUse[];
 }
 
 /**
- * Reads each deployment on each device, with its desired state and whether it is ready.
+ * Reads each deployment on each device, with its desired state or else its report.
  *
  * @param deviceId If given, only this device is read
  */
@@ -56,7 +58,7 @@ export async function readUsage(fleet: FleetAccess, deviceId?: string): Promise<
   const scopes = deviceId === undefined
     ? Array.from(deployments.keys(), (deploymentId) => ({ deploymentId }))
     : [{ deviceId }];
-  const uses: Use[] = [];
+  const assigned: AssignedUse[] = [];
   const reported: ReportedUse[] = [];
   for (const scope of scopes) {
     for (const found of (await fleet.deployments(scope)).found) {
@@ -66,13 +68,14 @@ export async function readUsage(fleet: FleetAccess, deviceId?: string): Promise<
       const report = foundReport(found);
       const deployment = deployments.get(found.deploymentId);
       if (entry !== undefined) {
-        uses.push({ device, entry, isReady: entryState(entry, report) === "ready" });
+        const { name, podmanV0: workload } = entry.document;
+        assigned.push({ device, deployment: name, workload, entry, isReady: entryState(entry, report) === "ready" });
       } else if (report !== undefined && deployment !== undefined && isPlacedOn(deployment, device)) {
-        reported.push({ device, workload: deployment.spec.podmanV0, report });
+        reported.push({ device, deployment: deployment.metadata.name, workload: deployment.spec.podmanV0, report });
       }
     }
   }
-  return { uses, reported };
+  return { assigned, reported };
 }
 
 function namesIn(workload: PodmanV0, type: SecretRef["type"]): readonly string[] {
@@ -90,7 +93,7 @@ function versionIn({ document }: DeviceEntry, { name, type }: Pick<SecretRef, "n
 type Users = Record<"devices" | "earlier", Set<string>>;
 
 /** Finds the devices that use each secret. A secret that no device uses has no entry in the result. */
-export function usersOf(secrets: readonly KnownSecret[], { reported, uses }: Usage): Map<KnownSecret, Users> {
+export function usersOf(secrets: readonly KnownSecret[], { assigned, reported }: Usage): Map<KnownSecret, Users> {
   const catalog = new SecretCatalog(secrets);
   const users = new Map<KnownSecret, Users>();
   const count = (secret: KnownSecret, device: Device, isCurrent: boolean) => {
@@ -99,9 +102,9 @@ export function usersOf(secrets: readonly KnownSecret[], { reported, uses }: Usa
     found.devices.add(device.metadata.name);
     if (!isCurrent) found.earlier.add(device.metadata.name);
   };
-  for (const { device, entry, isReady } of uses) {
+  for (const { device, entry, isReady, workload } of assigned) {
     const source = sourceOf(device, grantedGroups(device), catalog);
-    for (const { name, type } of refsIn(entry.document.podmanV0)) {
+    for (const { name, type } of refsIn(workload)) {
       const version = versionIn(entry, { type, name });
       const [due] = catalog.candidates(type, name, source);
       for (const secret of [due, catalog.ofVersion(version ?? "")].filter((one) => one !== undefined)) {
@@ -111,7 +114,7 @@ export function usersOf(secrets: readonly KnownSecret[], { reported, uses }: Usa
   }
   for (const { device, report, workload } of reported) {
     const source = sourceOf(device, grantedGroups(device), catalog);
-    // A report has one digest for all secrets, and nothing about logins. In doubt, the device has an earlier value.
+    // A report has one digest for all secrets, and nothing about logins. Only a matching digest counts as current.
     const hasLatest = report.phase === "ready" && areLatestValues(report.values, workload, source);
     for (const { name, type } of refsIn(workload)) {
       const [due] = catalog.candidates(type, name, source);
@@ -128,16 +131,23 @@ function refsIn(workload: PodmanV0): Pick<SecretRef, "name" | "type">[] {
 /** What a change of a secret or login does to one deployment that uses it, on one device. */
 type Effect = "restarts" | "pulls" | "loses" | "keeps" | "overridden" | "tooOld" | "none";
 
-function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretCatalog): Effect | undefined {
+function effectOn(use: AssignedUse | ReportedUse, changed: KnownSecret, catalog: SecretCatalog): Effect | undefined {
+  const { device, workload } = use;
   const { name, type } = changed;
   const source = sourceOf(device, grantedGroups(device), catalog);
   const isSetFor = changed.device === source.id || source.groups.includes(changed.group ?? "");
-  if (!isSetFor || !namesIn(entry.document.podmanV0, type).includes(name)) return undefined;
-  const [[due], assigned] = [catalog.candidates(type, name, source), versionIn(entry, changed)];
+  if (!isSetFor || !namesIn(workload, type).includes(name)) return undefined;
+  const [due] = catalog.candidates(type, name, source);
   if (changed.versions.length > 0 && due !== changed) return "overridden";
   if (!takesSecrets(source)) return due && device.status?.agentVersion !== undefined ? "tooOld" : undefined;
+  if ("report" in use) {
+    if (type === "login") return due ? "pulls" : "loses";
+    if (due === undefined) return "keeps";
+    return areLatestValues(use.report.values, workload, source) ? "none" : "restarts";
+  }
+  const assigned = versionIn(use.entry, changed);
   if (type === "login") return due?.versions[0]?.version === assigned ? "none" : due ? "pulls" : "loses";
-  const next = memberOf(latestValues(entry.document.podmanV0, source, entry.document)?.secrets, name);
+  const next = memberOf(latestValues(workload, source, use.entry.document)?.secrets, name);
   return next !== assigned ? "restarts" : due === undefined && assigned !== undefined ? "keeps" : "none";
 }
 
@@ -175,39 +185,41 @@ export interface Preview {
 export function previewOf(
   changed: KnownSecret,
   secrets: readonly KnownSecret[],
-  uses: readonly Use[],
+  { assigned, reported }: Usage,
   delays: ReadonlyMap<string, string> = new Map(),
 ): Preview {
   const catalog = new SecretCatalog([...secrets, changed]);
-  const affected = uses.flatMap((use) => {
+  const affected = [...assigned, ...reported].flatMap((use) => {
     const effect = effectOn(use, changed, catalog);
-    return effect === undefined ? [] : [{ effect, device: use.device, document: use.entry.document }];
+    return effect === undefined
+      ? []
+      : [{ effect, device: use.device, deployment: use.deployment, workload: use.workload }];
   });
-  const alike = Map.groupBy(affected, ({ document, effect }) => `${document.name} ${effect}`);
+  const alike = Map.groupBy(affected, ({ deployment, effect }) => `${deployment} ${effect}`);
   const lines = alike.values().flatMap(([first, ...others]) => {
     if (first === undefined || first.effect === "none") return [];
     const devices = counted(others.length + 1, "device");
-    const containers = first.document.podmanV0.containers
+    const containers = first.workload.containers
       .filter(({ secrets }) => secrets?.some(({ name }) => name === changed.name)).map(({ name }) => name);
     const text = {
-      restarts: joined([`restarts ${containers.join(", ")} on ${devices}`, delays.get(first.document.name)]),
+      restarts: joined([`restarts ${containers.join(", ")} on ${devices}`, delays.get(first.deployment)]),
       pulls: `uses the login for later pulls on ${devices}; nothing restarts`,
       loses: `can no longer log in to pull on ${devices}`,
       keeps: `keeps running with the deleted value on ${devices}; new devices get none`,
       overridden: `is unchanged on ${devices}, where the device's own value or another group's value wins`,
       tooOld: `is unchanged on ${devices}, whose agent is too old for delivered secrets`,
     }[first.effect];
-    return [`deployment/${first.document.name} ${text}`];
+    return [`deployment/${first.deployment} ${text}`];
   });
   const having = (...effects: Effect[]) =>
-    new Set(affected.filter(({ effect }) => effects.includes(effect)).map(({ document }) => document.name));
+    new Set(affected.filter(({ effect }) => effects.includes(effect)).map(({ deployment }) => deployment));
   const restarts = affected.filter(({ effect }) => effect === "restarts");
   return {
     lines: [...lines].sort(),
     touchesDevices: having("restarts", "pulls", "loses", "keeps").size > 0,
     deployments: {
       using: having("restarts", "none"),
-      restarting: Map.groupBy(restarts, ({ document }) => document.name),
+      restarting: Map.groupBy(restarts, ({ deployment }) => deployment),
     },
   };
 }

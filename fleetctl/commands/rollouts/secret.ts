@@ -277,8 +277,8 @@ async function review(
 function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): Promise<Preview> {
   return withProgress(terminal, "reading the fleet", async () => {
     const delays = delaysOf(await fleet.store.list("FleetDeployment"), next.versions[0]?.isRestored === true);
-    const { uses } = await readUsage(fleet, next.device);
-    return previewOf(withoutValues(next), await fleet.secrets.list(), uses, delays);
+    const usage = await readUsage(fleet, next.device);
+    return previewOf(withoutValues(next), await fleet.secrets.list(), usage, delays);
   });
 }
 
@@ -339,7 +339,7 @@ async function waitUntilReady(
 async function listCommand({ output }: OutputOptions, { fleet, terminal }: CommandContext): Promise<ExitCode> {
   const secrets = (await fleet.secrets.list()).filter(({ versions }) => versions.length > 0);
   const usage = secrets.length === 0
-    ? { uses: [], reported: [] }
+    ? { assigned: [], reported: [] }
     : await withProgress(terminal, "reading the fleet", () => readUsage(fleet));
   const users = usersOf(secrets, usage);
   const items = secrets.map((secret) => {

@@ -1,4 +1,4 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUILDS, specOf } from "./changes.ts";
 import { HarmReferee } from "./harm_referee.ts";
 import { judgeLiveness } from "./liveness_referee.ts";
@@ -211,4 +211,16 @@ Deno.test("secret list counts the devices that wait for their wave with an earli
   await world.setSecret("--group edge", "second");
   await world.run(300);
   assertEquals(await counts(), { devices: 24, earlier: 0 });
+});
+
+Deno.test("the previews of a secret's change count the devices that have no desired state after a restore", async () => {
+  await using world = new World(100);
+  const { restore } = await backedUpFleet(world);
+  await restore(1, "second");
+  const preview = async (verb: string) => (await world.fleetctl(`secret ${verb} key --group edge --dry-run`)).out;
+  assertStringIncludes(await preview("delete"), "keeps running with the deleted value on 24 devices");
+  // The devices still have the value that an undo brings back.
+  assertStringIncludes(await preview("undo"), "no device would change");
+  const { out } = await world.fleetctl("secret set key --group edge --dry-run", "third");
+  assertStringIncludes(out, "restarts app on 24 devices");
 });
