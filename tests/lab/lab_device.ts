@@ -226,7 +226,7 @@ export class LabDevice extends Device {
       this.#init = 0;
     });
     await waitUntil("the device to boot", async () => {
-      if (this.#keeper === null) throw new Error(`Cannot boot the device: see ${this.directory}/console.log`);
+      if (this.#keeper === null) throw new Error(`Cannot boot the device:\n${await this.#lastConsoleLines()}`);
       const nspawn = await firstChild(child.pid);
       const init = await firstChild(nspawn);
       const group = await controlGroup(init);
@@ -239,6 +239,12 @@ export class LabDevice extends Device {
       const { stdout } = await this.exec(["systemctl", "is-system-running"]);
       return /^(?:initializing|starting|running|degraded)$/.test(stdout.trim());
     }, BOOT_TIMEOUT_MS);
+  }
+
+  /** The end of the console's log, for an error. The log itself is deleted with the device. */
+  async #lastConsoleLines(): Promise<string> {
+    const log = await Deno.readTextFile(`${this.directory}/console.log`);
+    return log.trimEnd().split("\n").slice(-20).join("\n");
   }
 
   override hostPath(path: string): string {

@@ -1,4 +1,4 @@
-import { assertEquals, assertNotEquals } from "@std/assert";
+import { assertEquals, assertNotEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { LabDevice } from "./lab_device.ts";
 import { deviceTest, labProblem } from "./lab_machine.ts";
 
@@ -19,4 +19,20 @@ deviceTest("a command for a device that is off or booting never runs on the host
     assertEquals(await device.sh("echo up"), "up");
     await device.cut();
   }
+});
+
+deviceTest(
+  "a device's link is named after a process that runs while the device is on",
+  labProblem(SYSTEM),
+  async () => {
+    await using device = await LabDevice.create({ system: SYSTEM, binds: {} });
+    await device.boot();
+    const [, , sitePid] = device.onGateway;
+    assertStringIncludes(await Deno.readTextFile("/proc/self/net/dev"), `lab${sitePid}:`);
+  },
+);
+
+deviceTest("a device that cannot boot says why", labProblem(SYSTEM), async () => {
+  await using device = await LabDevice.create({ system: SYSTEM, binds: {}, firewall: ["--no-such-option"] });
+  await assertRejects(() => device.boot(), Error, "--no-such-option");
 });

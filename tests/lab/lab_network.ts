@@ -18,10 +18,13 @@ export const FIRST_ADDRESS = "192.0.2.10";
  * The site's loopback interface stays down, so that `127.0.0.1` can be routed to this machine. The site's own address
  * comes from the range for benchmarks, and is unique because the index of the interface is. The bridge has a fixed MAC
  * address, which would otherwise change as neighbours come and go.
+ *
+ * An interface is named after the script's parent, which runs for as long as the device is on. The script's own process
+ * ID is free again at once, so a later boot could get it and find the name taken.
  */
 export const CONNECT_DEVICE = `
 machine() { nsenter --target "$outside" --net "$@"; }
-outside=$1; device=$2; link=lab$$
+outside=$1; device=$2; link=lab$PPID
 ip link add uplink type veth peer name "$link" netns "$outside"
 index=$(machine ip -oneline link show "$link" | cut -d: -f1)
 site=198.18.$((index / 256 % 256)).$((index % 256))
@@ -53,8 +56,8 @@ export function connectAsNeighbour(sitePid: number, address: string): string {
 device=$2
 : >"$device"
 unshare --net="$device" true
-ip link add eth0 netns "$device" type veth peer name port$$ netns ${sitePid}
-nsenter --target ${sitePid} --net ip link set port$$ master site up
+ip link add eth0 netns "$device" type veth peer name port$PPID netns ${sitePid}
+nsenter --target ${sitePid} --net ip link set port$PPID master site up
 ${configureDevice(address)}`;
 }
 
