@@ -129,7 +129,7 @@ function refsIn(workload: PodmanV0): Pick<SecretRef, "name" | "type">[] {
 }
 
 /** What a change of a secret or login does to one deployment that uses it, on one device. */
-type Effect = "restarts" | "pulls" | "loses" | "keeps" | "overridden" | "tooOld" | "none";
+type Effect = "restarts" | "pulls" | "losesLogin" | "losesSecret" | "keeps" | "overridden" | "tooOld" | "none";
 
 function effectOn(use: AssignedUse | ReportedUse, changed: KnownSecret, catalog: SecretCatalog): Effect | undefined {
   const { device, workload } = use;
@@ -141,14 +141,20 @@ function effectOn(use: AssignedUse | ReportedUse, changed: KnownSecret, catalog:
   if (changed.versions.length > 0 && due !== changed) return "overridden";
   if (!takesSecrets(source)) return due && device.status?.agentVersion !== undefined ? "tooOld" : undefined;
   if ("report" in use) {
-    if (type === "login") return due ? "pulls" : "loses";
-    if (due === undefined) return "keeps";
-    return areLatestValues(use.report.values, workload, source) ? "none" : "restarts";
+    if (type === "login") return due ? "pulls" : "losesLogin";
+    // The report has one digest for all secrets and labels, so a change of any of them counts as a restart.
+    if (areLatestValues(use.report.values, workload, source)) return "none";
+    // A device keeps a deleted value through its desired state, which this device lacks.
+    return due ? "restarts" : "losesSecret";
   }
   const assigned = versionIn(use.entry, changed);
-  if (type === "login") return due?.versions[0]?.version === assigned ? "none" : due ? "pulls" : "loses";
+  if (type === "login") {
+    if (due?.versions[0]?.version === assigned) return "none";
+    return due ? "pulls" : "losesLogin";
+  }
   const next = memberOf(latestValues(workload, source, use.entry.document)?.secrets, name);
-  return next !== assigned ? "restarts" : due === undefined && assigned !== undefined ? "keeps" : "none";
+  if (next !== assigned) return "restarts";
+  return due === undefined && assigned !== undefined ? "keeps" : "none";
 }
 
 /**
@@ -166,12 +172,12 @@ export function delaysOf(deployments: readonly FleetDeployment[], isUndo: boolea
 export interface Preview {
   /** The text to print: one line for each effect, such as a restart, on each deployment. */
   readonly lines: readonly string[];
-  /** Whether any device would restart containers, get or lose a registry login, or keep using a deleted value. */
+  /** Whether any device would restart containers, get a login, lose a value, or keep using a deleted one. */
   readonly touchesDevices: boolean;
   readonly deployments: {
     /** The names of the deployments that use the secret. */
     readonly using: ReadonlySet<string>;
-    /** The devices that would restart containers, by the name of the deployment. */
+    /** The devices that would restart containers or lose the secret, by the name of the deployment. */
     readonly restarting: ReadonlyMap<string, readonly Pick<Use, "device">[]>;
   };
 }
@@ -204,7 +210,8 @@ export function previewOf(
     const text = {
       restarts: joined([`restarts ${containers.join(", ")} on ${devices}`, delays.get(first.deployment)]),
       pulls: `uses the login for later pulls on ${devices}; nothing restarts`,
-      loses: `can no longer log in to pull on ${devices}`,
+      losesLogin: `can no longer log in to pull on ${devices}`,
+      losesSecret: `loses the value on ${devices} still waiting for a wave after a restore; expect SecretMissing`,
       keeps: `keeps running with the deleted value on ${devices}; new devices get none`,
       overridden: `is unchanged on ${devices}, where the device's own value or another group's value wins`,
       tooOld: `is unchanged on ${devices}, whose agent is too old for delivered secrets`,
@@ -213,12 +220,12 @@ export function previewOf(
   });
   const having = (...effects: Effect[]) =>
     new Set(affected.filter(({ effect }) => effects.includes(effect)).map(({ deployment }) => deployment));
-  const restarts = affected.filter(({ effect }) => effect === "restarts");
+  const restarts = affected.filter(({ effect }) => effect === "restarts" || effect === "losesSecret");
   return {
     lines: [...lines].sort(),
-    touchesDevices: having("restarts", "pulls", "loses", "keeps").size > 0,
+    touchesDevices: having("restarts", "pulls", "losesLogin", "losesSecret", "keeps").size > 0,
     deployments: {
-      using: having("restarts", "none"),
+      using: having("restarts", "losesSecret", "none"),
       restarting: Map.groupBy(restarts, ({ deployment }) => deployment),
     },
   };

@@ -81,7 +81,8 @@ async function backedUpFleet(world: World) {
     await world.setSecret("--group edge", secret);
     await world.run(35);
   };
-  const having = (secret: string) => [...world.machines.values()].filter((one) => one.secret === secret).length;
+  const having = (secret: string | undefined) =>
+    [...world.machines.values()].filter((one) => one.secret === secret).length;
   return { deploy, having, restore };
 }
 
@@ -218,9 +219,31 @@ Deno.test("the previews of a secret's change count the devices that have no desi
   const { restore } = await backedUpFleet(world);
   await restore(1, "second");
   const preview = async (verb: string) => (await world.fleetctl(`secret ${verb} key --group edge --dry-run`)).out;
-  assertStringIncludes(await preview("delete"), "keeps running with the deleted value on 24 devices");
   // The devices still have the value that an undo brings back.
   assertStringIncludes(await preview("undo"), "no device would change");
   const { out } = await world.fleetctl("secret set key --group edge --dry-run", "third");
   assertStringIncludes(out, "restarts app on 24 devices");
+});
+
+for (const verb of ["delete", "undo"]) {
+  Deno.test(`secret ${verb} warns that devices without desired state cannot keep a secret's only value`, async () => {
+    await using world = new World(100);
+    const { having } = await backedUpFleet(world);
+    await world.restore(world.backUp());
+    await world.run(35);
+    const command = `secret ${verb} key --group edge`;
+    assertStringIncludes((await world.fleetctl(`${command} --dry-run`)).out, "loses the value on 24 devices");
+
+    await world.command(`${command} --yes`);
+    await world.startOperator();
+    await world.run(120);
+    assertEquals([having(undefined), having("first")], [10, 14]);
+  });
+}
+
+Deno.test("secret delete needs --yes while only devices without desired state use the secret", async () => {
+  await using world = new World(100);
+  const { restore } = await backedUpFleet(world);
+  await restore(1, "second");
+  assertStringIncludes((await world.fleetctl("secret delete key --group edge")).err, "it is in use");
 });
