@@ -142,7 +142,7 @@ function effectOn(use: AssignedUse | ReportedUse, changed: KnownSecret, catalog:
   if (!takesSecrets(source)) return due && device.status?.agentVersion !== undefined ? "tooOld" : undefined;
   if ("report" in use) {
     if (type === "login") return due ? "pulls" : "losesLogin";
-    // The report has one digest for all secrets and labels, so a change of any of them counts as a restart.
+    // The report has one digest for all secrets and labels, so a change of any of them counts as a change of this one.
     if (areLatestValues(use.report.values, workload, source)) return "none";
     // A device keeps a deleted value through its desired state, which this device lacks.
     return due ? "restarts" : "losesSecret";

@@ -1,4 +1,4 @@
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
 import { BUILDS, specOf } from "./changes.ts";
 import { HarmReferee } from "./harm_referee.ts";
 import { judgeLiveness } from "./liveness_referee.ts";
@@ -246,4 +246,14 @@ Deno.test("secret delete needs --yes while only devices without desired state us
   const { restore } = await backedUpFleet(world);
   await restore(1, "second");
   assertStringIncludes((await world.fleetctl("secret delete key --group edge")).err, "it is in use");
+});
+
+Deno.test("secret undo --wait waits for devices without desired state that lose the secret", async () => {
+  await using world = new World(100);
+  await backedUpFleet(world);
+  await world.restore(world.backUp());
+  await world.run(35);
+  const { code, err, out } = await world.fleetctl("secret undo key --group edge --yes --wait --timeout 1s");
+  assertStringIncludes(out + err, "the operator has not processed this change yet");
+  assertNotEquals(code, 0);
 });
