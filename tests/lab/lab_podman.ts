@@ -58,6 +58,15 @@ export async function askPodman(
   return stdout;
 }
 
+/**
+ * Runs Podman's command line as the agent's user. Use this, and not `podman --url`, to read the output of `exec`: on a
+ * busy machine, the remote client drops the output that arrives together with the response's headers.
+ */
+export function runPodman(device: Device, ...args: string[]): ReturnType<Device["exec"]> {
+  const script = 'cd /; exec runuser -u fleet-agent -- env XDG_RUNTIME_DIR=/run/user/$(id -u fleet-agent) podman "$@"';
+  return device.exec(["sh", "-c", script, "sh", ...args]);
+}
+
 /** Builds a layer with a busybox, as `/root/app.tar` on a device. */
 async function buildAppLayer(device: Device, name: string): Promise<void> {
   await device.sh(`

@@ -12,7 +12,7 @@ import { RealRegistry } from "../../../testing/servers/podman/real_registry.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
-import { appLayer, askPodman, endPodmanService, importAppImage, podmanSocket, trustRegistry } from "../lab_podman.ts";
+import { appLayer, askPodman, endPodmanService, importAppImage, runPodman, trustRegistry } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
@@ -34,8 +34,8 @@ async function deploy({ fleet }: LabFleet, generation: number, containers: Workl
 
 /** Runs a command of busybox in a container, and returns all that it prints. */
 async function inside(device: Device, name: string, command: string): Promise<string> {
-  const podman = `podman --url unix://${await podmanSocket(device)}`;
-  return await device.sh(`${podman} exec web-1.${name} busybox ${command} 2>&1 || true`);
+  const { stderr, stdout } = await runPodman(device, "exec", `web-1.${name}`, "busybox", ...command.split(" "));
+  return `${stdout}${stderr}`.trimEnd();
 }
 
 function untilPrints(device: Device, name: string, command: string, expected: string) {

@@ -9,7 +9,7 @@ import { containerOf, entryDocument } from "../../../testing/samples/workload_sa
 import { waitUntil } from "../../../testing/wait_until.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID } from "../lab_fleet.ts";
-import { askPodman, endPodmanService, importAppImage, podmanSocket } from "../lab_podman.ts";
+import { askPodman, endPodmanService, importAppImage, runPodman } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { NEXT_DEBIAN } from "./next_debian.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
@@ -20,8 +20,7 @@ import { UPGRADE_TRIAL_COST } from "./upgrade_trial_cost.ts";
 const WAIT_MS = 120_000;
 
 async function inContainer(device: Device, name: string, script: string): Promise<string> {
-  const podman = ["podman", "--url", `unix://${await podmanSocket(device)}`];
-  return (await device.exec([...podman, "exec", `web-1.${name}`, "/bin/sh", "-c", script])).stdout.trim();
+  return (await runPodman(device, "exec", `web-1.${name}`, "/bin/sh", "-c", script)).stdout.trim();
 }
 
 const brokenPodman: Scenario = {

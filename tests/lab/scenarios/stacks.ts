@@ -14,7 +14,7 @@ import { containerOf, entryDocument } from "../../../testing/samples/workload_sa
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { GATEWAY } from "../lab_network.ts";
-import { askPodman, importAppImage, networkNames, podmanSocket } from "../lab_podman.ts";
+import { askPodman, importAppImage, networkNames, podmanSocket, runPodman } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
@@ -58,10 +58,9 @@ function stack(db: string, more: Partial<WorkloadContainer> = {}): WorkloadConta
 
 const entry = (...parts: Parameters<typeof entryDocument>) => ({ ...entryDocument(...parts), schema: 4 });
 
-/** Runs Podman's command line as the agent's user. */
+/** Runs Podman's command line, and returns its output. */
 async function podman({ device }: LabFleet, ...args: string[]): Promise<string> {
-  const script = 'cd /; exec runuser -u fleet-agent -- env XDG_RUNTIME_DIR=/run/user/$(id -u fleet-agent) podman "$@"';
-  return (await device.exec(["sh", "-c", script, "sh", ...args])).stdout.trim();
+  return (await runPodman(device, ...args)).stdout.trim();
 }
 
 /** Leaves time for a second query: on Debian 12, the first after a change may be lost. */

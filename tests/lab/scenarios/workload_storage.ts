@@ -11,7 +11,7 @@ import type { ImageRegistry } from "../../../testing/servers/podman/image_regist
 import { interruptImage } from "../../../testing/servers/podman/interrupted_image.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
-import { appLayer, askPodman, PODMAN_STORAGE, podmanSocket, startRegistry } from "../lab_podman.ts";
+import { appLayer, askPodman, PODMAN_STORAGE, runPodman, startRegistry } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
@@ -38,9 +38,11 @@ async function deploy(lab: LabFleet, generation: number, changes: Parameters<typ
   await new DesiredStateWriter(lab.fleet.bus, DEVICE_ID).write([entry]);
 }
 
-/** Runs a script in the deployed container. The script must have no single quote. */
+/** Runs a script that must succeed in the deployed container, and returns its output. */
 async function runInApp({ device }: LabFleet, script: string): Promise<string> {
-  return await device.sh(`podman --url unix://${await podmanSocket(device)} exec web-1.app /bin/sh -c '${script}'`);
+  const { code, stderr, stdout } = await runPodman(device, "exec", "web-1.app", "/bin/sh", "-c", script);
+  assertEquals(code, 0, stderr);
+  return stdout.trimEnd();
 }
 
 function untilStatus(lab: LabFleet, status: string): Promise<unknown> {
