@@ -77,6 +77,8 @@ export class FakeEngine implements ContainerEngine, ImageStore {
   /** The password that every pull needs, if any. */
   password: string | undefined;
   readonly networking = new FakeNetworking(() => [...this.#containers.values()].map(({ spec }) => spec.network?.name));
+  /** How far each start or exit moves the engine's own clock, in s. With 0, they all happen in the same second. */
+  tickS = 1;
   readonly addresses = new FakeAddresses(
     (id) => this.#containers.get(id)?.container.phase === "running",
     (network) => this.networking.ensure(network),
@@ -575,7 +577,7 @@ export class FakeEngine implements ContainerEngine, ImageStore {
   }
 
   #tick(): number {
-    return this.#nowS = Math.max(this.#nowS + 1, this.clockS());
+    return this.#nowS = Math.max(this.#nowS + this.tickS, this.clockS());
   }
 
   #put(id: string, change: Partial<EngineContainer>): void {

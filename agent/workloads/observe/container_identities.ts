@@ -32,8 +32,8 @@ import {
   keptIdentity,
   type KeptWorkloads,
 } from "../kept_workloads.ts";
-import { isNamed, type Owned, runOf } from "../plan/deployment_record.ts";
-import { chooseAddress, hasEarlierClient, sharesNetwork } from "../plan/plan_addresses.ts";
+import { isNamed, type Owned } from "../plan/deployment_record.ts";
+import { chooseAddress, exactRunOf, hasEarlierClient, sharesNetwork } from "../plan/plan_addresses.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 
 /** How many addresses one start tries. More than two are needed only if containers of others are on the network. */
@@ -55,6 +55,8 @@ interface Attachment {
   staticAddress?: string | undefined;
   /** The last run whose address was read. */
   run?: string;
+  /** All runs in the latest listing that had that run. */
+  listedBeside?: ReadonlySet<string>;
   /** Whether that run lacks the address at which its clients expect it. */
   isMisplaced?: boolean;
 }
@@ -99,21 +101,26 @@ export class ContainerIdentities {
       else if (isNamed(one)) this.#set(one.owner, { hostname });
     }
     const running = own.filter(({ container }) => container.phase === "running");
-    for (const one of running) await this.#readAddress(one, running).catch(ignoreRefusal);
+    const runs = new Set(running.map(({ container }) => exactRunOf(container)));
+    for (const one of running) {
+      await this.#readAddress(one, running).catch(ignoreRefusal);
+      const attachment = this.#attachmentOf(one.container.id);
+      if (attachment.run === exactRunOf(one.container)) attachment.listedBeside = runs;
+    }
   }
 
   async #readAddress(one: Owned, running: readonly Owned[]): Promise<void> {
     const { container, owner } = one;
     const attachment = this.#attachmentOf(container.id);
-    if (attachment.run === runOf(container)) return;
+    if (attachment.run === exactRunOf(container)) return;
     this.#options.onProgress();
     const address = await this.#options.engine.addresses.addressOf(container.id, networkName(owner));
     if (address === undefined) return;
     // A container's first address after a boot is not a move, because the boot has restarted its clients too.
     const hasRunBefore = attachment.run !== undefined || this.#isSameBoot && Boolean(container.restarts);
     const hasMoved = hasRunBefore && address !== (this.#identityOf(owner).address ?? address);
-    attachment.run = runOf(container);
-    attachment.isMisplaced = address === null || hasMoved && hasEarlierClient(one, running);
+    attachment.run = exactRunOf(container);
+    attachment.isMisplaced = address === null || hasMoved && hasEarlierClient(one, running, attachment.listedBeside);
     if (address !== attachment.staticAddress) attachment.staticAddress = undefined;
     if (address === null || attachment.isMisplaced) return;
     this.#set(owner, { address });
@@ -127,7 +134,7 @@ export class ContainerIdentities {
   /** Whether a running container needs a restart to get back to its address. */
   isMisplaced(container: EngineContainer): boolean {
     const { isMisplaced = false, run } = this.#attachmentOf(container.id);
-    return isMisplaced && container.phase === "running" && run === runOf(container);
+    return isMisplaced && container.phase === "running" && run === exactRunOf(container);
   }
 
   /**

@@ -121,6 +121,48 @@ test("an older", "stay at a new address that their dependants have looked up", a
   assertEquals(addressOf(world, "api"), moved);
 });
 
+test(
+  "an older",
+  "return to their address after a crash in the second in which a dependant has started",
+  async (world) => {
+    const before = addressOf(world, "api");
+    world.engine.restart(idOf(world, "proxy"));
+    world.engine.tickS = 0;
+    await world.clock.advance(70_000);
+    world.engine.restart(idOf(world, "api"));
+    world.engine.tickS = 1;
+    await world.clock.advance(70_000);
+    assertEquals(addressOf(world, "api"), before);
+  },
+);
+
+test("an older", "stay at a new address if their dependants have crashed with them in one second", async (world) => {
+  world.engine.passTime(60);
+  world.engine.tickS = 0;
+  for (const name of ["proxy", "api"]) world.engine.restart(idOf(world, name));
+  world.engine.tickS = 1;
+  const moved = addressOf(world, "api");
+  await world.clock.advance(70_000);
+  assertEquals(addressOf(world, "api"), moved);
+});
+
+test("an older", "return to their address after a crash in the second of their own start", async (world) => {
+  world.engine.tickS = 0;
+  for (const name of ["api", "proxy"]) {
+    await world.engine.stop(idOf(world, name));
+    await world.engine.start(idOf(world, name));
+  }
+  world.forsake();
+  world.kept = NOTHING_KEPT;
+  world.begin();
+  await world.clock.advance(70_000);
+  const before = addressOf(world, "api");
+  world.engine.restart(idOf(world, "api"));
+  world.engine.tickS = 1;
+  await world.clock.advance(70_000);
+  assertEquals(addressOf(world, "api"), before);
+});
+
 test("this", "get their network back if a power cut has left them without it", async (world) => {
   const before = addresses(world);
   world.engine.addresses.joined.delete(idOf(world, "db"));

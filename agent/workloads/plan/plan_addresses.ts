@@ -3,8 +3,9 @@
  *
  * @module
  */
+import type { EngineContainer } from "../../podman/port.ts";
 import { isDependantOf, matchesSpec, specDigests } from "../container_labels.ts";
-import type { Owned } from "./deployment_record.ts";
+import { type Owned, runOf } from "./deployment_record.ts";
 import type { SlotPlan } from "./plan_slots.ts";
 
 function numberOf(address: string): number {
@@ -32,15 +33,25 @@ export function chooseAddress(subnet: string, taken: readonly string[], preferre
   return undefined;
 }
 
+/** Names a run. The restart count tells apart two runs that began in the same second. */
+export function exactRunOf(container: EngineContainer): string {
+  return `${runOf(container)}+${container.restarts ?? 0}`;
+}
+
 /**
  * Whether a client may still use the address that `moved` had before its latest start. Its clients are its running
  * dependants or, if it has none, all running containers of its deployment.
+ *
+ * @param earlierRuns The runs that were listed beside the previous run of `moved`. They began before its latest start,
+ * which Podman's whole seconds may not show
  */
-export function hasEarlierClient(moved: Owned, running: readonly Owned[]): boolean {
+export function hasEarlierClient(moved: Owned, running: readonly Owned[], earlierRuns?: ReadonlySet<string>): boolean {
   const peers = running.filter(({ owner }) => owner.deploymentId === moved.owner.deploymentId);
   const dependants = peers.filter(({ container }) => isDependantOf(moved.owner.container, container));
   const clients = dependants.length > 0 ? dependants : peers;
-  return clients.some(({ container }) => container.startedAtS < moved.container.startedAtS);
+  return clients.some(({ container }) =>
+    container.startedAtS < moved.container.startedAtS || earlierRuns?.has(exactRunOf(container))
+  );
 }
 
 /** Whether a container belongs on its deployment's network. False if its spec was not recorded and is only a guess. */
