@@ -41,14 +41,20 @@ export class FleetTasks {
     this.#running.push(this.#record());
   }
 
-  /** Starts devices in the group `edge`; the first `canaries` of them are canaries. */
+  /**
+   * Starts devices in the group `edge`, and waits until the operator knows their groups and capabilities. The first
+   * `canaries` of them are canaries.
+   */
   async devices(ids: readonly string[], script: SystemScript = {}, canaries = 0): Promise<void> {
     for (const [index, id] of ids.entries()) {
       this.world.device(id, { capabilities: CAPABLE, heartbeatMs: 500 });
       this.system(id, script);
       const labels: Record<string, string> = index < canaries ? { canary: "true" } : {};
       await this.world.groups(id, ["edge"], labels);
-      await this.world.untilDevice(id, ({ capabilities }) => capabilities?.includes("AptFullUpgradeV1") === true);
+      await this.world.until("Device", id, ({ metadata, status }) => {
+        const isCapable = status?.capabilities?.includes("AptFullUpgradeV1") === true;
+        return isCapable && status?.observedGeneration === metadata.generation;
+      });
     }
   }
 

@@ -75,6 +75,11 @@ function lateBus(bus: Bus, delay: Delay): Pick<Bus, "bucket" | "onStatus"> {
   return { bucket: async (name) => late(await bus.bucket(name)), onStatus: (listener) => bus.onStatus(listener) };
 }
 
+async function putGroups(bus: Bus, id: string, groups: string[]): Promise<void> {
+  const bucket = await bus.bucket(BUCKETS.deviceGroups);
+  await bucket.put(deviceKey(id), new TextEncoder().encode(JSON.stringify({ schema: 1, groups })));
+}
+
 testPlanning(
   "a canary labeled right before the run goes first, even if the watch lags",
   async (tasks, delay) => {
@@ -93,10 +98,7 @@ testPlanning(
   "with groups from a bucket, a revoked device gets no intent, even if the watch lags",
   async (tasks, delay) => {
     const { world } = tasks;
-    const groupsBucket = await world.bus.bucket(BUCKETS.deviceGroups);
-    const put = (id: string, groups: string[]) =>
-      groupsBucket.put(deviceKey(id), new TextEncoder().encode(JSON.stringify({ schema: 1, groups })));
-    for (const id of ["c1", "d1"]) await put(id, ["edge"]);
+    for (const id of ["c1", "d1"]) await putGroups(world.bus, id, ["edge"]);
     await world.operator({ groups: new BucketGroupSource({ bus: lateBus(world.bus, delay), log: silentLogger }) });
     const gate = Promise.withResolvers<void>();
     await tasks.devices(["c1"], { gate: (phase) => phase === "succeeded" ? gate.promise : Promise.resolve() }, 1);
@@ -104,7 +106,7 @@ testPlanning(
     await tasks.create("upgrade");
     await tasks.until("upgrade", { phase: "Running", released: 1 });
     delay.begin();
-    await put("d1", []);
+    await putGroups(world.bus, "d1", []);
     gate.resolve();
     const lastError = "Cannot determine the groups of d1: a recent change is still propagating";
     await tasks.until("upgrade", { phase: "Running", succeeded: 1, lastError });
@@ -114,6 +116,21 @@ testPlanning(
     assertEquals(tasks.written.map(({ deviceId }) => deviceId), ["c1"]);
   },
 );
+
+testPlanning("a device that joins a group while the watch lags gets its task afterwards", async (tasks, delay) => {
+  const { world } = tasks;
+  await putGroups(world.bus, "d1", ["edge"]);
+  await world.operator({ groups: new BucketGroupSource({ bus: lateBus(world.bus, delay), log: silentLogger }) });
+  await tasks.devices(["d1"]);
+  delay.begin();
+  await putGroups(world.bus, "d1", ["shop"]);
+  await tasks.create("upgrade", { allowedGroups: ["shop"] });
+  const lastError = "Cannot determine the groups of d1: a recent change is still propagating";
+  await tasks.until("upgrade", { phase: "Running", released: 0, lastError });
+  delay.end();
+  const { status } = await tasks.until("upgrade", { phase: "Complete", succeeded: 1 });
+  assertEquals(status?.lastError, undefined);
+});
 
 testPlanning("a device whose agent has just started is awaited and becomes a target", async (tasks) => {
   const { world } = tasks;
