@@ -28,8 +28,8 @@ export interface DeviceRecord {
   readonly id: string;
   device: Device | null;
   /**
-   * The Device resource as the watch last delivered it. `device` can be older, because a late response to one of this
-   * process's writes can overwrite `device`.
+   * The Device resource as the watch last delivered it. `device` can differ, because it also takes the responses to
+   * this process's requests.
    */
   watched: Device | null;
   /** Why the Device resource cannot be read. If this is set, `device` is null. */

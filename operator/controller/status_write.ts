@@ -7,8 +7,15 @@ import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
+import { CachedVersion } from "../cache/cached_version.ts";
 import type { OperatorContext } from "./context.ts";
 import { wasObserved } from "../runtime/observe.ts";
+
+/** The cache that holds one kind of resource. */
+interface ResourceCache<K extends ResourceKind> {
+  get(metadata: ResourceOf[K]["metadata"]): ResourceOf[K] | undefined;
+  put(resource: ResourceOf[K]): void;
+}
 
 /** Writes the statuses of one kind of resource, such as `AgentRelease`. */
 export class StatusWriter<K extends ResourceKind> {
@@ -16,21 +23,21 @@ export class StatusWriter<K extends ResourceKind> {
   readonly throttle: WriteThrottle;
   readonly #kind: K;
   readonly #store: ResourceStore;
-  readonly #onWritten: (resource: ResourceOf[K]) => void;
+  readonly #cache: ResourceCache<K>;
 
   constructor(
     kind: K,
     { clock, statusWriteIntervalMs, store }: Pick<OperatorContext, "clock" | "statusWriteIntervalMs" | "store">,
-    onWritten: (resource: ResourceOf[K]) => void,
+    cache: ResourceCache<K>,
   ) {
     this.throttle = new WriteThrottle(statusWriteIntervalMs, clock);
     this.#kind = kind;
     this.#store = store;
-    this.#onWritten = onWritten;
+    this.#cache = cache;
   }
 
   /**
-   * Writes a resource's status if it has changed.
+   * Writes a resource's status if it has changed, and caches the result.
    *
    * @returns the delay in ms before another try if the write was throttled or lost a race, otherwise null
    */
@@ -40,10 +47,11 @@ export class StatusWriter<K extends ResourceKind> {
     const waitMs = this.throttle.waitMs(uid);
     if (waitMs > 0) return waitMs;
     this.throttle.mark(uid);
+    const cached = new CachedVersion(() => this.#cache.get(metadata));
     const written = await this.#store.replaceStatus(this.#kind, name, next, resourceVersion);
     // After a write conflict, do not fetch the newer resource here, but let the watch deliver it. Its spec could have
     // changed, and only a watch event makes the operator handle a changed spec.
-    if (written.ok) this.#onWritten(written.resource);
+    if (written.ok && cached.isUnchanged) this.#cache.put(written.resource);
     return written.ok || wasObserved(written) ? null : this.throttle.waitMs(uid);
   }
 }

@@ -101,7 +101,10 @@ export class Deployments {
       this.#staging,
       (id, uid) => this.#touch(id, cache.nameOf(uid)),
     );
-    this.#status = new StatusWriter("FleetDeployment", context, (written) => cache.putDeployment(written));
+    this.#status = new StatusWriter("FleetDeployment", context, {
+      get: ({ name }) => cache.named(name)?.resource,
+      put: (written) => cache.putDeployment(written),
+    });
     this.#devices = queue("desired-state", (id) => this.#reconcileDevice(id));
     this.#deployments = queue("deployment", (name) => this.reconcile(name));
     inform(bucketSource(BUCKETS.desiredState, () => bucket(BUCKETS.desiredState), ">"), {

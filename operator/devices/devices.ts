@@ -31,6 +31,7 @@ import { soonest } from "../../lib/async.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { isSameWrite } from "../../lib/bus/position.ts";
 import type { Deletion } from "../../lib/informer.ts";
+import { CachedVersion } from "../cache/cached_version.ts";
 import { affectsStatus, decodeDeviceDocument, DEVICE_BUCKETS, type DeviceBucket } from "../cache/device_documents.ts";
 import type { DeviceRecord, ResourceChange } from "../cache/fleet_cache.ts";
 import { deviceSpecGroups } from "../cache/group_source.ts";
@@ -289,11 +290,12 @@ export class Devices implements DeviceAccess {
     }
     // Create the Device without groups. It shows up in lists, but gets nothing until a person adds it to a group.
     const spec = { groups: [], ...defined({ retired: joins?.retirementOf(id) }) };
+    const cached = new CachedVersion(() => fleet.device(id)?.device);
     const written = await store.create("Device", { name: id, labels: {}, spec });
     if (wasObserved(written)) return null;
     if (written.ok) log.info("device created", { device: id });
     const device = written.ok ? written.resource : await store.get("Device", id);
-    if (device !== null) this.#cache(device);
+    if (device !== null && cached.isUnchanged) this.#cache(device);
     return device;
   }
 
@@ -390,18 +392,21 @@ export class Devices implements DeviceAccess {
     status: DeviceStatus,
     watchedSinceMs: number | null,
   ): Promise<{ retryMs?: number; observed?: true }> {
-    const { store, time } = this.#context;
+    const { fleet, store, time } = this.#context;
     const { name, resourceVersion } = device.metadata;
     const retryMs = this.#throttle.waitMs(name);
     if (retryMs > 0) return { retryMs };
     const fallsSilent = device.status?.liveness === "Online" && status.liveness !== "Online";
     if (fallsSilent && !await time.confirm(watchedSinceMs)) return { retryMs: LOST_RACE_PAUSE_MS };
     this.#throttle.mark(name);
+    const cached = new CachedVersion(() => fleet.device(name)?.device);
     const written = await store.replaceStatus("Device", name, status, resourceVersion);
     if (wasObserved(written)) return { observed: true };
     const newest = written.ok ? written.resource : await store.get("Device", name);
-    if (newest === null) this.#uncache(name, null);
-    else this.#cache(newest);
+    if (cached.isUnchanged) {
+      if (newest === null) this.#uncache(name, null);
+      else this.#cache(newest);
+    }
     return written.ok ? {} : { retryMs: this.#throttle.waitMs(name) };
   }
 

@@ -289,6 +289,27 @@ Deno.test("a lost race is reconciled again soon", async () => {
   assertEquals(world.order, ["attempt"]);
 });
 
+Deno.test("an edit or deletion that overtakes the response to a status write stays in the cache", async () => {
+  for (const isDeleted of [false, true]) {
+    const world = await World.open();
+    await world.device("d1");
+    await world.see("d1");
+    world.options.store.replaceStatus = async (kind, name, status, version) => {
+      const written = await world.store.replaceStatus(kind, name, status, version);
+      assert(written.ok);
+      const input = { name, labels: {}, spec: { groups: ["shop"] } };
+      const edited = await world.store.replace("Device", input, written.resource.metadata.resourceVersion);
+      assert(edited.ok);
+      world.operator.storeEvent("Device", { kind: "put", resource: edited.resource });
+      if (isDeleted) world.operator.storeEvent("Device", { kind: "delete", name });
+      return written;
+    };
+    await world.reconciler.reconcile("d1");
+    assertEquals(world.cache.device("d1")?.device?.spec.groups, isDeleted ? undefined : ["shop"]);
+    assertEquals(world.cache.isDeleted("d1"), isDeleted);
+  }
+});
+
 Deno.test("a device whose resource cannot be read is left alone", async () => {
   const world = await World.open();
   await world.release(RELEASE);

@@ -69,7 +69,10 @@ export class Releases {
     const { clock, fleet, inform, queue, store } = this.#context = context;
     this.#devices = devices;
     this.#queue = queue("release", (name) => this.reconcile(name));
-    this.#status = new StatusWriter("AgentRelease", context, (written) => fleet.putRelease(written));
+    this.#status = new StatusWriter("AgentRelease", context, {
+      get: ({ name }) => fleet.release(name),
+      put: (written) => fleet.putRelease(written),
+    });
     this.#stored = new RecentReads((name) => store.get("AgentRelease", name), REREAD_MS, clock);
     inform(storeSource(store, "AgentRelease"), {
       cachedKeys: () => fleet.releaseNames(),

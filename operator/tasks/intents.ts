@@ -16,6 +16,7 @@ import type { Wave } from "../../fleet/tasks/run_state.ts";
 import { type AttemptKey, attemptKey } from "../../fleet/tasks/workload.ts";
 import { EventLoopSlice } from "../../lib/async.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
+import { CachedVersion } from "../cache/cached_version.ts";
 import { documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { RECONCILE_SLICE_MS } from "../runtime/work_queue.ts";
@@ -62,9 +63,10 @@ export async function releaseWave(
     if (revoked !== null) return { kind: "revoked", deviceId: revoked };
     released.checkedWave = wave;
   }
+  const cached = new CachedVersion(() => runs.run(run.metadata.uid));
   // Bypass the cache: another operator may have ended the run.
   const newest = await store.get("TaskRun", run.metadata.name);
-  if (newest !== null) runs.refresh(newest);
+  if (newest !== null && cached.isUnchanged) runs.refresh(newest);
   // The read above can come from a lagging replica and return a deleted run, so check the known deletions too.
   if (runs.isDeleted(run.metadata.uid)) return { kind: "over" };
   const phase = newest?.metadata.uid === run.metadata.uid ? newest.status?.phase : undefined;

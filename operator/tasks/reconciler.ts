@@ -29,6 +29,7 @@ import {
 import { absenceOf } from "../../fleet/tasks/targets.ts";
 import type { AttemptKey } from "../../fleet/tasks/workload.ts";
 import { soonest } from "../../lib/async.ts";
+import { CachedVersion } from "../cache/cached_version.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
@@ -67,7 +68,10 @@ export class RunReconciler {
 
   constructor(context: TaskContext) {
     this.#context = context;
-    this.#writer = new StatusWriter("TaskRun", context, (written) => context.runs.refresh(written));
+    this.#writer = new StatusWriter("TaskRun", context, {
+      get: ({ uid }) => context.runs.run(uid),
+      put: (written) => context.runs.refresh(written),
+    });
     this.#planner = new Planner(context);
     this.#ended = new EndedRuns(context);
   }
@@ -397,10 +401,11 @@ export class RunReconciler {
    */
   async #writeNow(run: TaskRun, change: StatusChange): Promise<StoreWrite<"TaskRun">> {
     const { runs, store } = this.#context;
-    const { name, resourceVersion } = run.metadata;
+    const { name, resourceVersion, uid } = run.metadata;
+    const cached = new CachedVersion(() => runs.run(uid));
     const written = await store.replaceStatus("TaskRun", name, this.#nextStatus(run, change), resourceVersion);
     const newest = written.ok ? written.resource : await store.get("TaskRun", name);
-    if (newest !== null) runs.refresh(newest);
+    if (newest !== null && cached.isUnchanged) runs.refresh(newest);
     return written;
   }
 

@@ -65,6 +65,24 @@ Deno.test("deleted run: a lost race does not bring it back from a replica that l
   await close();
 });
 
+Deno.test("a run that changed during a status write is not replaced by the write's response", async () => {
+  const { close, context: { runs }, reconciler, store } = await world();
+  const created = await store.create("TaskRun", { name: "upgrade", labels: {}, spec: runSpec() });
+  assert(created.ok);
+  const { metadata } = created.resource;
+  const newer = { ...created.resource, metadata: { ...metadata, resourceVersion: "99" } };
+  runs.put(created.resource);
+  const replaceStatus = store.replaceStatus.bind(store);
+  store.replaceStatus = async (kind, name, status, version) => {
+    const written = await replaceStatus(kind, name, status, version);
+    runs.put(newer);
+    return written;
+  };
+  await reconciler.reconcile(metadata.uid);
+  assertEquals(runs.run(metadata.uid), newer);
+  await close();
+});
+
 for (
   const [what, unreadable, hasManifest, isWithdrawn] of [
     ["is withdrawn though another run cannot be read", "other", true, true],
