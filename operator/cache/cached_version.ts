@@ -22,7 +22,8 @@ export class CachedVersion {
 
   /**
    * Whether the cache still holds that version, so that the response may replace it. Otherwise the response is not
-   * needed: the watch has reported the same write, or will.
+   * needed: the watch has reported the same write, or will. A resource that was missing, and has since come and gone,
+   * counts as unchanged.
    */
   get isUnchanged(): boolean {
     return this.#cached()?.metadata.resourceVersion === this.#version;

@@ -37,7 +37,7 @@ export class StatusWriter<K extends ResourceKind> {
   }
 
   /**
-   * Writes a resource's status if it has changed, and caches the result.
+   * Writes a resource's status if it has changed. Caches the result unless the watch reported a change meanwhile.
    *
    * @returns the delay in ms before another try if the write was throttled or lost a race, otherwise null
    */

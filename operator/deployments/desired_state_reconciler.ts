@@ -22,7 +22,11 @@ import {
 import { type StagedEntry, workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
-import type { DesiredDeployment, DesiredGeneration } from "../../contracts/deployments/fleet_deployment.ts";
+import {
+  type DesiredDeployment,
+  type DesiredGeneration,
+  GENERATION_TOKEN,
+} from "../../contracts/deployments/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
 import type { PlacementSubject } from "../../contracts/resources/placement.ts";
 import {
@@ -178,7 +182,11 @@ export class DesiredStateReconciler {
     let isStored = true;
     const { generation } = this.#cache.desiredState(id);
     if (generation !== null && losesGeneration(plan, this.#cache.reports(id))) {
-      const uncache = () => this.#cache.putGeneration(id, null);
+      const uncache = () => {
+        if (this.#cache.desiredRevision(id, GENERATION_TOKEN) === generation.revision) {
+          this.#cache.putGeneration(id, null);
+        }
+      };
       isStored = await this.#delete(BUCKETS.desiredState, generationKey(id), generation.revision, uncache);
     }
     for (const { deployment, deployment: { uid, name, resource }, entry, revision } of plan.puts) {
@@ -196,6 +204,7 @@ export class DesiredStateReconciler {
       });
       if (written === undefined) continue;
       if (wasStored(written)) {
+        this.#requireNotOvertaken(id, uid, revision, written.revision);
         this.#cacheEntry(id, uid, { name, content, revision: written.revision, receivedAtMs: time.nowMs() });
       } else isStored = false;
     }
@@ -310,7 +319,20 @@ export class DesiredStateReconciler {
     const bytes = documentBytes({ schema: GENERATION_SCHEMA, ...next, updatedAt } satisfies DesiredGeneration);
     const desired = await bucket(BUCKETS.desiredState);
     const written = await this.#room.writeEssential(() => compareAndSet(desired, generationKey(id), bytes, revision));
-    if (wasStored(written)) this.#cache.putGeneration(id, { revision: written.revision, value: next });
+    if (!wasStored(written)) return;
+    this.#requireNotOvertaken(id, GENERATION_TOKEN, revision, written.revision);
+    this.#cache.putGeneration(id, { revision: written.revision, value: next });
+  }
+
+  /**
+   * Checks that the watch reported no other write of a key while this process wrote it. The watch reports each write
+   * only once, so caching the older write could make every later write of the key conflict.
+   *
+   * @throws {@link LOST_RACE} if it did
+   */
+  #requireNotOvertaken(id: string, token: string, replacedRevision: number | null, writtenRevision: number): void {
+    const cached = this.#cache.desiredRevision(id, token) ?? null;
+    if (cached !== replacedRevision && cached !== writtenRevision) throw LOST_RACE;
   }
 
   #isFirstGenerationDue(

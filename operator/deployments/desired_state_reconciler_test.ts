@@ -1,4 +1,4 @@
-import { assertEquals, assertRejects } from "@std/assert";
+import { assert, assertEquals, assertRejects } from "@std/assert";
 import {
   BUCKET_SPECS,
   type BucketName,
@@ -190,6 +190,32 @@ Deno.test("losing a write race to another operator triggers another reconcile", 
   await bucket.put("d1._generation", new TextEncoder().encode("{}"));
   assertEquals(await world.reconcile("d1"), LOST_RACE_PAUSE_MS);
   assertEquals((await bucket.get("d1._generation"))?.value.length, 2);
+});
+
+Deno.test("another operator's write that overtakes the response to a write stays in the cache", async () => {
+  for (const isGeneration of [false, true]) {
+    const world = await World.open();
+    await world.device("d1");
+    await world.deployment("web");
+    await world.seeDeployment("web");
+    const bucket = await world.bus.bucket(BUCKETS.desiredState);
+    const create = bucket.create.bind(bucket);
+    let overtaken = { token: "", revision: 0 };
+    bucket.create = async (key, value) => {
+      const written = await create(key, value);
+      if (key.endsWith("_generation") !== isGeneration) return written;
+      overtaken = { token: key.slice("d1.".length), revision: await bucket.put(key, value) };
+      const entry = await bucket.get(key);
+      assert(entry !== null);
+      world.operator.bucketEvent(bucket.name, { kind: "entry", entry });
+      return written;
+    };
+    const open = world.bus.bucket.bind(world.bus);
+    world.bus.bucket = (name) => name === bucket.name ? Promise.resolve(bucket) : open(name);
+    assertEquals(await world.reconcile("d1"), LOST_RACE_PAUSE_MS);
+    assertEquals(world.cache.desiredRevision("d1", overtaken.token), overtaken.revision);
+    assertEquals([await world.reconcile("d1"), await world.desired("d1")], [null, ["#1", "web 1"]]);
+  }
 });
 
 Deno.test("nothing is removed while a device's groups are unknown", async () => {

@@ -381,7 +381,7 @@ export class Devices implements DeviceAccess {
   }
 
   /**
-   * Writes a device's status, and caches the result.
+   * Writes a device's status. Caches the result unless the watch reported a change meanwhile.
    *
    * @param watchedSinceMs The start of the operator's unbroken contact with NATS, read before it planned the status. If
    * that contact has broken, the operator might have missed heartbeats, so it does not mark an online device as silent

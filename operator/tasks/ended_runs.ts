@@ -124,7 +124,9 @@ export class EndedRuns {
     if (await this.#mayBeMalformed(runId)) return settleMs;
     const found = (await store.list("TaskRun")).find(({ metadata }) => metadata.uid === runId);
     if (found !== undefined) {
-      runs.put(found).forEach(enqueue);
+      // The list can be older than what the watch has reported meanwhile, so it may only fill a gap in the cache.
+      const isReported = runs.isDeleted(runId) || runs.names().has(found.metadata.name);
+      if (!isReported) runs.put(found).forEach(enqueue);
       return settleMs;
     }
     const fields = { uid: runId, intents: intents.of(runId).size };

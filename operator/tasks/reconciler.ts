@@ -397,7 +397,8 @@ export class RunReconciler {
   }
 
   /**
-   * Writes the run's status without rate limiting. Then caches the stored run, even if another writer got there first.
+   * Writes the run's status without rate limiting. Then caches the stored run, even if another writer got there first,
+   * unless the watch reported a change meanwhile.
    */
   async #writeNow(run: TaskRun, change: StatusChange): Promise<StoreWrite<"TaskRun">> {
     const { runs, store } = this.#context;

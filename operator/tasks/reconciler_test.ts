@@ -65,6 +65,27 @@ Deno.test("deleted run: a lost race does not bring it back from a replica that l
   await close();
 });
 
+Deno.test("deleted run: a late list neither brings it back nor evicts a new run of its name", async () => {
+  for (const isReplaced of [false, true]) {
+    const { clock, close, context: { intents, runs }, reconciler, store } = await world();
+    const run = taskRun();
+    const { name, uid } = run.metadata;
+    const successor = { ...run, metadata: { ...run.metadata, uid: crypto.randomUUID() } };
+    intents.put(systemUpgrade, { runId: uid, deviceId: "d1" }, { revision: 1, receivedAtMs: clock.nowMs() });
+    store.list = () => {
+      runs.put(run);
+      runs.delete(name, "deleted");
+      if (isReplaced) runs.put(successor);
+      return Promise.resolve([run] as never);
+    };
+    await reconciler.reconcile(uid);
+    await clock.advance(SETTLE_MS);
+    await reconciler.reconcile(uid);
+    assertEquals([runs.isDeleted(uid), [...runs.runIds]], [true, isReplaced ? [successor.metadata.uid] : []]);
+    await close();
+  }
+});
+
 Deno.test("a run that changed during a status write is not replaced by the write's response", async () => {
   const { close, context: { runs }, reconciler, store } = await world();
   const created = await store.create("TaskRun", { name: "upgrade", labels: {}, spec: runSpec() });
