@@ -188,6 +188,8 @@ export class DesiredStateReconciler {
         }
       };
       isStored = await this.#delete(BUCKETS.desiredState, generationKey(id), generation.revision, uncache);
+      // Another operator has written a new generation, so the entries cannot be changed safely yet.
+      if (isStored && this.#cache.desiredState(id).generation !== null) throw LOST_RACE;
     }
     for (const { deployment, deployment: { uid, name, resource }, entry, revision } of plan.puts) {
       const { bytes, content } = this.#encodeEntry(entry);
