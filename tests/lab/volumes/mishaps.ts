@@ -106,7 +106,9 @@ export class Mishaps {
   /** The bytes that have reached the device, or an export's file. */
   #sentBytes(): number {
     const folder = `${this.till.admin.directory}/${OUT}`;
-    const sizes = existsSync(folder) ? readdirSync(folder).map((name) => statSync(`${folder}/${name}`).size) : [];
+    const names = existsSync(folder) ? readdirSync(folder) : [];
+    // A listed file can be gone, because fleetctl first creates and removes one to check that it can write here.
+    const sizes = names.map((name) => statSync(`${folder}/${name}`, { throwIfNoEntry: false })?.size ?? 0);
     return sizes.reduce((sum, size) => sum + size, this.link.receivedBytes);
   }
 
