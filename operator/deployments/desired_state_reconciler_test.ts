@@ -10,7 +10,7 @@ import { FleetError } from "../../contracts/core/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import type { Bus } from "../../lib/bus/port.ts";
+import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
@@ -27,6 +27,7 @@ import { makeReadOnly } from "../runtime/observe.ts";
 import { REREAD_MS } from "../runtime/recent_reads.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { Deployments } from "./deployments.ts";
+import { Staging } from "./staging.ts";
 
 /** A reconciler over buckets in memory; its cache is what a test reads into it. */
 class World {
@@ -106,6 +107,23 @@ class World {
     );
     if (resource === null) return;
     await this.operator.reconcile("deployment", name);
+  }
+
+  /** The bucket that the operator uses from now on, so that a test can replace its methods. */
+  async replaceableBucket(name: BucketName): Promise<KvBucket> {
+    const open = this.bus.bucket.bind(this.bus);
+    const bucket = await open(name);
+    this.bus.bucket = (wanted) => wanted === name ? Promise.resolve(bucket) : open(wanted);
+    return bucket;
+  }
+
+  /** Writes a key as another operator, and lets the watch report it at once. Returns the new revision. */
+  async overtake(bucket: KvBucket, key: string, value: Uint8Array): Promise<number> {
+    await bucket.put(key, value);
+    const entry = await bucket.get(key);
+    assert(entry !== null);
+    this.operator.bucketEvent(bucket.name, { kind: "entry", entry });
+    return entry.revision;
   }
 
   async lose(name: BucketName): Promise<void> {
@@ -198,24 +216,40 @@ Deno.test("another operator's write that overtakes the response to a write stays
     await world.device("d1");
     await world.deployment("web");
     await world.seeDeployment("web");
-    const bucket = await world.bus.bucket(BUCKETS.desiredState);
+    const bucket = await world.replaceableBucket(BUCKETS.desiredState);
     const create = bucket.create.bind(bucket);
     let overtaken = { token: "", revision: 0 };
     bucket.create = async (key, value) => {
       const written = await create(key, value);
       if (key.endsWith("_generation") !== isGeneration) return written;
-      overtaken = { token: key.slice("d1.".length), revision: await bucket.put(key, value) };
-      const entry = await bucket.get(key);
-      assert(entry !== null);
-      world.operator.bucketEvent(bucket.name, { kind: "entry", entry });
+      overtaken = { token: key.slice("d1.".length), revision: await world.overtake(bucket, key, value) };
       return written;
     };
-    const open = world.bus.bucket.bind(world.bus);
-    world.bus.bucket = (name) => name === bucket.name ? Promise.resolve(bucket) : open(name);
     assertEquals(await world.reconcile("d1"), LOST_RACE_PAUSE_MS);
     assertEquals(world.cache.desiredRevision("d1", overtaken.token), overtaken.revision);
     assertEquals([await world.reconcile("d1"), await world.desired("d1")], [null, ["#1", "web 1"]]);
   }
+});
+
+Deno.test("no entry is withdrawn under a generation that another operator has just written again", async () => {
+  const world = await World.open();
+  await world.device("d1");
+  await world.deployment("web");
+  await world.seeDeployment("web");
+  await world.reconcile("d1");
+  const bucket = await world.replaceableBucket(BUCKETS.desiredState);
+  const generation = await bucket.get("d1._generation");
+  assert(generation !== null);
+  const remove = bucket.delete.bind(bucket);
+  bucket.delete = async (key, revision) => {
+    const removed = await remove(key, revision);
+    if (key === generation.key) await world.overtake(bucket, key, generation.value);
+    return removed;
+  };
+  using restore = new DisposableStack();
+  restore.adopt(Staging.prototype.assign, (assign) => void (Staging.prototype.assign = assign));
+  Staging.prototype.assign = () => ({ withdraw: true });
+  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [LOST_RACE_PAUSE_MS, ["#1", "web 1"]]);
 });
 
 Deno.test("nothing is removed while a device's groups are unknown", async () => {
