@@ -27,7 +27,6 @@ import { makeReadOnly } from "../runtime/observe.ts";
 import { REREAD_MS } from "../runtime/recent_reads.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { Deployments } from "./deployments.ts";
-import { Staging } from "./staging.ts";
 
 /** A reconciler over buckets in memory; its cache is what a test reads into it. */
 class World {
@@ -246,10 +245,12 @@ Deno.test("no entry is withdrawn under a generation that another operator has ju
     if (key === generation.key) await world.overtake(bucket, key, generation.value);
     return removed;
   };
-  using restore = new DisposableStack();
-  restore.adopt(Staging.prototype.assign, (assign) => void (Staging.prototype.assign = assign));
-  Staging.prototype.assign = () => ({ withdraw: true });
+  // The device has never been online, so the pause withdraws its entry.
+  await world.deployment("web", { paused: true });
+  await world.seeDeployment("web");
   assertEquals([await world.reconcile("d1"), await world.desired("d1")], [LOST_RACE_PAUSE_MS, ["#1", "web 1"]]);
+  bucket.delete = remove;
+  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [null, []]);
 });
 
 Deno.test("nothing is removed while a device's groups are unknown", async () => {

@@ -152,6 +152,25 @@ Deno.test("a device info creates the resource once", async () => {
   assertEquals(world.order, ["create", "status"]);
 });
 
+Deno.test("an edit that overtakes the response to a device's creation stays in the cache", async () => {
+  const world = await World.open();
+  await new ScriptedDevice(world.bus, "d1").publishInfo();
+  await world.see("d1");
+  world.options.store.create = async (kind, input) => {
+    const written = await world.store.create(kind, input);
+    assert(written.ok);
+    const edit = { name: "d1", labels: {}, spec: { groups: ["shop"] } };
+    const edited = await world.store.replace("Device", edit, written.resource.metadata.resourceVersion);
+    assert(edited.ok);
+    world.operator.storeEvent("Device", { kind: "put", resource: edited.resource });
+    return written;
+  };
+  // After a conflict, the status write reads the Device again, which would hide a stale cache.
+  world.options.store.replaceStatus = () => Promise.reject(new Error("no status"));
+  await assertRejects(() => world.reconciler.reconcile("d1"), Error, "no status");
+  assertEquals(world.cache.device("d1")?.device?.spec.groups, ["shop"]);
+});
+
 Deno.test("an attempt is written before the status that reports it", async () => {
   const world = await World.open();
   await world.release(RELEASE);

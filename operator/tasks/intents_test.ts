@@ -123,6 +123,22 @@ Deno.test("release: intents go out in batches, and later batches are also checke
   assertEquals(await release(), { kind: "revoked", deviceId: "d065" });
 });
 
+Deno.test("release: the stored run is cached, unless the watch has reported a newer one meanwhile", async () => {
+  for (const isOvertaken of [false, true]) {
+    const { context: { runs }, release, run, store } = await world(1);
+    const at = (resourceVersion: string) => ({ ...run, metadata: { ...run.metadata, resourceVersion } });
+    runs.put(at("older"));
+    const get = store.get.bind(store);
+    store.get = async (kind, name) => {
+      const stored = await get(kind, name);
+      if (kind === "TaskRun" && isOvertaken) runs.put(at("newer"));
+      return stored;
+    };
+    await release();
+    assertEquals(runs.run(run.metadata.uid), isOvertaken ? at("newer") : run);
+  }
+});
+
 Deno.test("release: a failing group source writes nothing, and is retried", async () => {
   const { context, release, written } = await world(2);
   const { groupsOf } = context.groups;
