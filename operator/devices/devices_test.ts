@@ -165,7 +165,7 @@ Deno.test("an edit that overtakes the response to a device's creation stays in t
     world.operator.storeEvent("Device", { kind: "put", resource: edited.resource });
     return written;
   };
-  // After a conflict, the status write reads the Device again, which would hide a stale cache.
+  // Make the status write fail. Otherwise it would conflict, read the Device again, and repair a stale cache.
   world.options.store.replaceStatus = () => Promise.reject(new Error("no status"));
   await assertRejects(() => world.reconciler.reconcile("d1"), Error, "no status");
   assertEquals(world.cache.device("d1")?.device?.spec.groups, ["shop"]);
