@@ -9,14 +9,10 @@ import { errorText } from "../../contracts/core/errors.ts";
 import { bounded } from "../../contracts/core/formats.ts";
 import { REBOOT_REQUEST, type RebootRequest } from "../../contracts/updater/reboot.ts";
 import type { UpdaterRefusal, UpdaterState } from "../../contracts/updater/updater_protocol.ts";
-import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Mutex } from "../../lib/mutex.ts";
 import { type Availability, refuse, refuseIfUnavailable } from "../machine/refusal.ts";
 import type { UpgradeHost } from "../system_upgrade/ports.ts";
-
-/** How long the agent gets to report the reboot before the shutdown stops it, in ms. */
-const REPORT_MS = 2_000;
 
 interface RebootServiceOptions {
   /** Null if this updater cannot reboot its system. */
@@ -28,7 +24,6 @@ interface RebootServiceOptions {
   readonly lock: Mutex;
   readonly upgrades: () => Pick<Availability, "agentUpgradeActive" | "systemUpgradeActive" | "quarantined">;
   readonly readHold: () => Promise<DeviceHold | undefined>;
-  readonly clock: Clock;
   readonly log: Logger;
 }
 
@@ -94,12 +89,11 @@ export class RebootService {
   }
 
   async #reboot(host: Pick<UpgradeHost, "reboot">, attemptId: string): Promise<void> {
-    const { clock, log } = this.#options;
+    const { log } = this.#options;
     const { signal } = this.#stopping;
     log.info("rebooting for a task", { attemptId });
     let error: string;
     try {
-      await clock.sleep(REPORT_MS, signal);
       const result = await host.reboot(signal);
       error = result.ok ? "the device was not rebooted" : result.failure.error;
     } catch (thrown) {

@@ -4,7 +4,6 @@ import { REBOOT_REQUEST } from "../../contracts/updater/reboot.ts";
 import { UPDATER_PROTOCOL } from "../../contracts/updater/updater_protocol.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { Mutex } from "../../lib/mutex.ts";
-import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { runUid } from "../../testing/samples/ledger_samples.ts";
 import { RebootService } from "./reboot_service.ts";
 
@@ -18,7 +17,6 @@ interface Situation {
 
 /** Sends one task's request for each of these boots, and gives the answers and how often the device was rebooted. */
 async function ask(bootIds: readonly string[], { hold, systemUpgradeActive = false }: Situation = {}) {
-  const clock = new FakeClock();
   let reboots = 0;
   const service = new RebootService({
     host: {
@@ -31,7 +29,6 @@ async function ask(bootIds: readonly string[], { hold, systemUpgradeActive = fal
     lock: new Mutex(),
     upgrades: () => ({ agentUpgradeActive: false, systemUpgradeActive, quarantined: false }),
     readHold: () => Promise.resolve(hold),
-    clock,
     log: silentLogger,
   });
   const task = { protocol: UPDATER_PROTOCOL, request: REBOOT_REQUEST, attemptId: runUid(1) } as const;
@@ -39,7 +36,6 @@ async function ask(bootIds: readonly string[], { hold, systemUpgradeActive = fal
   for (const bootId of bootIds) {
     const refusal = await service.request({ ...task, bootId });
     answers.push(refusal?.code ?? "accepted");
-    await clock.advance(60_000);
   }
   await service.stop();
   return { answers, reboots };

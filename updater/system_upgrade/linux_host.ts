@@ -19,6 +19,11 @@ import { bootFilesOf, type Space, SPACE_PATHS } from "./space_rule.ts";
 
 /** Timeout for a query of dpkg's state or the host, in ms. */
 export const APT_LOOK_TIMEOUT_MS = 2 * 60_000;
+/**
+ * How long the agent gets to report a reboot before the shutdown stops it, in ms. Without that report, the operator
+ * cannot tell a rebooting device from one that has fallen silent. The reboot never waits for NATS.
+ */
+export const REBOOT_REPORT_MS = 2_000;
 /** How soon a requested reboot must be visible in the service manager, in ms. */
 export const REBOOT_SHOWS_WITHIN_MS = 30_000;
 /**
@@ -83,6 +88,7 @@ export class LinuxHost implements UpgradeHost {
 
   async reboot(signal: AbortSignal): Promise<StepResult> {
     const { bounds, clock, command, log } = this.#options;
+    await clock.sleep(REBOOT_REPORT_MS, signal);
     const endMs = clock.monotonicMs() + loweredBound(REBOOT_RETRY_WINDOW_MS, bounds?.rebootRetryWindowMs);
     for (;;) {
       if (await this.#isStopping(signal)) return await this.#waitToBeStopped(signal);

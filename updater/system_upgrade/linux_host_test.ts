@@ -1,4 +1,4 @@
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
@@ -46,6 +46,26 @@ function machine({ inhibited = false, refused = false, delayMs = 0, dpkgRunsMs =
 }
 
 const NEVER = new AbortController().signal;
+
+Deno.test("reboot() gives the agent two seconds to report the reboot", async () => {
+  const { clock, host, orders } = machine({});
+  const running = host.reboot(NEVER);
+  await clock.advance(1_999);
+  assertEquals(orders(), 0);
+  await clock.advance(1);
+  assertEquals(orders(), 1);
+  await clock.advanceUntil(running, 2 * REBOOT_UNDER_WAY_MS);
+});
+
+Deno.test("reboot() orders nothing if the updater is stopped in those two seconds", async () => {
+  const { clock, host, orders } = machine({});
+  const stopping = new AbortController();
+  const ended = assertRejects(() => host.reboot(stopping.signal));
+  await clock.advance(1_000);
+  stopping.abort();
+  await ended;
+  assertEquals(orders(), 0);
+});
 
 Deno.test("reboot() retries while it is refused, then fails", async () => {
   const { clock, host, orders } = machine({ refused: true });

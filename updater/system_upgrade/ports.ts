@@ -152,7 +152,10 @@ export interface UpgradeHost {
   spaces(): Promise<readonly Space[]>;
   /** Whether the system asks for a reboot. */
   isRebootDue(): Promise<boolean>;
-  /** Reboots. Returns only if the reboot is refused for too long or does not finish in time. Idempotent. */
+  /**
+   * Gives the agent a moment to report the reboot, and then reboots. Returns only if the reboot is refused for too long
+   * or does not finish in time. Idempotent.
+   */
   reboot(signal: AbortSignal): Promise<StepResult>;
 }
 

@@ -2,7 +2,6 @@ import { assert, assertEquals } from "@std/assert";
 import { EMPTY_RECORD } from "../../../contracts/updater/journal.ts";
 import { EMPTY_LEDGER, type Ledger, upgradeFailure } from "../../../contracts/updater/ledger.ts";
 import { REBOOT_REQUEST } from "../../../contracts/updater/reboot.ts";
-import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { admit, UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
@@ -119,7 +118,6 @@ Deno.test("upgrades of both kinds wait for a reboot, and a reboot waits for a sy
     lock,
     upgrades: () => ({ agentUpgradeActive: false, systemUpgradeActive: systemUpgrades.active, quarantined: false }),
     readHold: () => Promise.resolve(undefined),
-    clock: { ...systemClock, sleep: () => Promise.resolve() },
     log: silentLogger,
   });
   const updater = new UpgradeService({

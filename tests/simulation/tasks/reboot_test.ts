@@ -15,6 +15,7 @@ import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { runUid } from "../../../testing/samples/ledger_samples.ts";
 import { Mutex } from "../../../lib/mutex.ts";
 import { RebootService } from "../../../updater/reboot/reboot_service.ts";
+import { REBOOT_REPORT_MS } from "../../../updater/system_upgrade/linux_host.ts";
 
 const MINUTE_MS = 60_000;
 
@@ -111,13 +112,13 @@ class Machine implements AsyncDisposable {
   #startUpdater(): RebootService {
     return new RebootService({
       bootId: this.bootId,
-      clock: this.device.clock,
       lock: new Mutex(),
       log: silentLogger,
       readHold: () => Promise.resolve(this.hold),
       upgrades: () => this.upgrading,
       host: {
         reboot: async (signal) => {
+          await this.device.clock.sleep(REBOOT_REPORT_MS, signal);
           if (this.host === "refuses") {
             return { ok: false, failure: upgradeFailure("RebootRefused", "inhibited by backup") };
           }
