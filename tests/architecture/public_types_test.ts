@@ -30,7 +30,7 @@ Deno.test("the generated documentation opens with the essential names, and leave
 });
 
 Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {
-  const released = await Deno.readTextFile(new URL("../compatibility/fixtures/8ac0292/exports.txt", import.meta.url));
+  const released = await Deno.readTextFile(new URL("../compatibility/fixtures/20a0bba/exports.txt", import.meta.url));
   const chosen = new Set([...released.trim().split("\n").map((line) => line.split(" ")[0]), ...ADDED_EXPORTS]);
   const exported = new Set([...symbols.map(({ name }) => name), ...Object.keys(library)]);
   assertEquals(exported.symmetricDifference(chosen), new Set());

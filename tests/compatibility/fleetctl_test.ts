@@ -153,6 +153,10 @@ nats init --help-desk
 nats init --no-help-desk
 exec --user app device-1 web/app -- id
 image push-deltas registry.example/app:2 --from 1 --allow-missing-from
+apply --file a.yaml --wait
+volume export device-1 web --volume data --output web.tar --dry-run --yes
+volume import device-1 --file web.tar --dry-run --yes
+volume import device-1 --undo
 `.trim().split("\n");
 
 Deno.test("every command and option of the earlier fleetctl is accepted", async () => {
@@ -164,9 +168,10 @@ Deno.test("every command and option of the earlier fleetctl is accepted", async 
   for (const fact of (await Promise.all(PUBLISHED_RELEASES.map((release) => release.lines("fleetctl.txt")))).flat()) {
     const [, command = "", option = ""] = /^([^-]*?) ?(--.*)?$/.exec(fact) ?? [];
     const isText = option === "--help" || option === "--version" ||
-      ["artifact", "deployment", "device", "image", "nats", "release", "schedule", "secret", "task", "token"].includes(
-        fact,
-      );
+      ["artifact", "deployment", "device", "image", "nats", "release", "schedule", "secret", "task", "token", "volume"]
+        .includes(
+          fact,
+        );
     if (isText) assertEquals((await parseLine(`${command} ${option || "--help"}`)).kind, "text", fact);
     else {assert(
         LINES.some((line) => line.startsWith(command) && `${line} `.includes(`${option} `)),

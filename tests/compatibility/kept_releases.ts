@@ -28,6 +28,9 @@ export const SEVENTH_RELEASE = "e847f62046c9509cd2c6eefad4939798c531a260";
 /** Version 0.4.0, the first with entries of schema 6, the trial of settings, and nats-server 2.15. */
 export const EIGHTH_RELEASE = "8ac029285d3814973a6ad1b658fc79305e68f37b";
 
+/** Version 0.5.0, the release before today's. */
+export const PREVIOUS_RELEASE = "20a0bbaedd180b7c628fdd66affb5dc20a746901";
+
 export const LATER_RELEASES: readonly string[] = [
   SECOND_RELEASE,
   THIRD_RELEASE,
@@ -36,6 +39,7 @@ export const LATER_RELEASES: readonly string[] = [
   SIXTH_RELEASE,
   SEVENTH_RELEASE,
   EIGHTH_RELEASE,
+  PREVIOUS_RELEASE,
 ];
 
 /**

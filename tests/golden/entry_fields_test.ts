@@ -26,6 +26,7 @@ const SCHEMA_OF_RELEASE = {
   "6ffc9c8": 5,
   "e847f62": 5,
   "8ac0292": 6,
+  "20a0bba": 6,
 };
 const RELEASED_SCHEMA = Math.max(...Object.values(SCHEMA_OF_RELEASE));
 
