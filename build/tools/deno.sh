@@ -1,13 +1,13 @@
 # Finds or installs the pinned deno; read by ../../dev.
 # shellcheck shell=bash
 
-readonly DENO_VERSION=2.9.6
+readonly DENO_VERSION=2.9.10
 
 # The digest of the executable itself, which npm, PyPI and the release archive carry unchanged.
 deno_expected_digest() {
   case $(uname -m) in
-    x86_64) echo bceb5b6a6239b0b010418406d8c77a508f67cf4337d94288f1c19fe71304aab0 ;;
-    aarch64) echo d08d392418df53f4e6e88a08909c0e1bccbf9adcead7232df72b6ad6075ec416 ;;
+    x86_64) echo 33a65bff89cc744cdd766078f37b5076e0b1f3b1b3b0c18d1ef1c0025c0638c2 ;;
+    aarch64) echo a72e11920836981a83b020911a006e95c6c61c68bbb5314f48a48c3312b9fba5 ;;
     *) return 1 ;;
   esac
 }
