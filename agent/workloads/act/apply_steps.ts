@@ -372,3 +372,14 @@ export async function callEngine<T>(kind: keyof typeof REASONS, call: () => Prom
     throw new StepFailure(error instanceof DiskFullError ? { ...problem, missingBytes: error.missingBytes } : problem);
   }
 }
+
+/** Runs a step, and returns false instead of throwing a {@link StepFailure}. */
+export async function succeeds(step: () => Promise<unknown>): Promise<boolean> {
+  try {
+    await step();
+    return true;
+  } catch (error) {
+    if (!(error instanceof StepFailure)) throw error;
+    return false;
+  }
+}
