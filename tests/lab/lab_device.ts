@@ -193,6 +193,8 @@ export class LabDevice extends Device {
       "--console=read-only",
       "--kill-signal=SIGRTMIN+3",
       "--capability=all",
+      // The device shares this machine's clock, which even `timedatectl set-timezone` can move.
+      "--drop-capability=CAP_SYS_TIME",
       // Containers on the device make a keyring each.
       "--system-call-filter=@keyring",
       "--machine=device",
@@ -262,11 +264,11 @@ export class LabDevice extends Device {
 
   /*
    * A process of the device is also in its control groups: logind and others refuse one from outside, and what is in
-   * them ends with the device.
+   * them ends with the device. nsenter keeps the host's capabilities, so the one that the device lacks is dropped first.
    */
   #enter(command: readonly string[]): string[] {
     if (this.#init === 0) return ["-c", "echo 'the device is not running' >&2; exit 1"];
-    const script = 'echo $$ >"$1" && shift && exec nsenter "$@"';
+    const script = 'echo $$ >"$1" && shift && exec setpriv --bounding-set -sys_time --inh-caps -sys_time nsenter "$@"';
     const processes = `${this.#controlGroup}/cgroup.procs`;
     return ["-euc", script, "sh", processes, "--target", `${this.#init}`, "--all", "--", ...command];
   }

@@ -32,6 +32,19 @@ deviceTest(
   },
 );
 
+deviceTest("no process of a device has the capability to set the host's clock", labProblem(SYSTEM), async () => {
+  const [CAP_SYS_ADMIN, CAP_SYS_TIME] = [21n, 25n];
+  await using device = await LabDevice.create({ system: SYSTEM, binds: {} });
+  await device.boot();
+  // systemd, a service that it starts, and a command that enters from the host.
+  for (const read of ["cat /proc/1/status", "systemd-run -q --pipe cat /proc/self/status", "cat /proc/self/status"]) {
+    const sets = [...(await device.sh(read)).matchAll(/^Cap(\w+):\s*(\w+)$/gm)];
+    const setsWith = (bit: bigint) => sets.filter(([, , hex]) => BigInt(`0x${hex}`) >> bit & 1n).map(([, set]) => set);
+    assertEquals(setsWith(CAP_SYS_ADMIN).includes("Eff"), true, read);
+    assertEquals(setsWith(CAP_SYS_TIME), [], read);
+  }
+});
+
 deviceTest("a device that cannot boot says why", labProblem(SYSTEM), async () => {
   await using device = await LabDevice.create({ system: SYSTEM, binds: {}, firewall: ["--no-such-option"] });
   await assertRejects(() => device.boot(), Error, "--no-such-option");
