@@ -176,11 +176,6 @@ export function labelledIdentity({ id, labels }: EngineContainer): Identity {
   return defined({ hostname: labels[HOSTNAME_LABEL] ?? id.slice(0, 12), address: labels[ADDRESS_LABEL] });
 }
 
-/** Whether a container was created with `name` in its `dependsOn`. */
-export function isDependantOf(name: string, { labels }: EngineContainer): boolean {
-  return labels[DEPENDS_ON_LABEL]?.split(",").includes(name) ?? false;
-}
-
 export function containerSpec(
   container: WorkloadContainer,
   owner: Ownership,

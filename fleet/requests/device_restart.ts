@@ -112,15 +112,12 @@ function adviceAfterExit(deviceId: string, target: RestartTarget): string {
 }
 
 async function requireRestarts(requests: DeviceRequests, target: RestartTarget): Promise<void> {
-  const { agentVersion, recreate, restart } = await requests.info();
+  const { agentVersion, restart } = await requests.info();
   if (restart === undefined) {
     throw requests.error("E_RESTART", `its agent ${agentVersion} is too old for that; upgrade it`);
   }
   if (!restart) {
     throw requests.error("E_NOT_FOUND", "it runs no containers, because Podman is not enabled (install.sh --podman)");
-  }
-  if (target.recreate && !recreate) {
-    throw requests.error("E_RESTART", `its agent ${agentVersion} is too old for --recreate; upgrade it`);
   }
   await requests.requireReachable("E_RESTART");
 }

@@ -89,11 +89,7 @@ const PORT_RETRY_MS = 300;
 
 /** The label that records which version of Podman created a container. */
 const VERSION_LABEL = `${OWN_LABEL_PREFIX}podman-version`;
-/**
- * Follows the version in that label if the container has a static address, for the sake of a downgrade. At boot, a
- * container with a dynamic address can take the static one, and an agent of 0.2.0 cannot assign another. But that agent
- * recreates a container that does not start, if the label differs from Podman's version.
- */
+/** Follows the version in that label on some containers that agents up to 0.5.0 have created. */
 const STATIC_ADDRESS_SUFFIX = "+static-address";
 
 interface PodmanEngineOptions {
@@ -354,8 +350,7 @@ export class PodmanEngine implements ContainerEngine {
     const what = `create ${given.name}`;
     const imageVolumes = given.inheritedVolumes?.length ? await this.imageStore.declaredVolumes(given.image) : [];
     const versions = await readVersions(this.#api);
-    const suffix = given.network?.address === undefined ? "" : STATIC_ADDRESS_SUFFIX;
-    const labels = { ...given.labels, [VERSION_LABEL]: versions.Version + suffix };
+    const labels = { ...given.labels, [VERSION_LABEL]: versions.Version };
     const spec = await this.networking.adaptSpec({ ...given, labels }, versions);
     if (spec.network !== undefined) await this.#ensureNetwork(spec.network);
     const send = (sent: ContainerSpec) =>

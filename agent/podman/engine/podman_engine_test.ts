@@ -119,7 +119,7 @@ Deno.test("the default host name yields to the spec's own, and to the device's w
     assertEquals(await engine.create(spec), "device");
   }));
 
-Deno.test("only an older agent takes a container with a static address for one of another Podman", () =>
+Deno.test("a container's label tells whether another Podman has created it, also with the suffix of 0.5.0", () =>
   inTempDir(async (folder) => {
     const path = `${folder}/podman.sock`;
     let Version = "5.4.2";
@@ -136,8 +136,10 @@ Deno.test("only an older agent takes a container with a static address for one o
     const network = { name: "shared", labels: {}, names: [], address: "10.89.0.2" };
     const engine = new PodmanEngine(path);
     await engine.create({ ...containerContent({ name: "app", image: "app:1" }), name: "app", network });
-    assertEquals(Object.values(labels), ["5.4.2+static-address"]);
+    assertEquals(Object.values(labels), ["5.4.2"]);
     assertEquals(await engine.isFromOtherVersion({ labels }), false);
+    const suffixed = Object.fromEntries(Object.keys(labels).map((name) => [name, "5.4.2+static-address"]));
+    assertEquals(await engine.isFromOtherVersion({ labels: suffixed }), false);
     Version = "5.8.0";
     assertEquals(await engine.isFromOtherVersion({ labels }), true);
   }));

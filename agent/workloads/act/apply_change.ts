@@ -133,7 +133,6 @@ async function switchWorkload(
       : {
         kind: "rolled-back",
         key,
-        // Do not reword the start of the `error` text: older control planes recognize a rollback by it.
         failure: {
           ...problem,
           serving: "restored",

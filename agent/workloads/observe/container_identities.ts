@@ -33,14 +33,13 @@ import {
   type KeptWorkloads,
 } from "../kept_workloads.ts";
 import { isNamed, type Owned } from "../plan/deployment_record.ts";
-import { chooseAddress, exactRunOf, hasEarlierClient, sharesNetwork } from "../plan/plan_addresses.ts";
+import { chooseAddress, exactRunOf, sharesNetwork } from "../plan/plan_addresses.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 
 /** How many addresses one start tries. More than two are needed only if containers of others are on the network. */
 const ADDRESS_TRIES_MAX = 8;
 
 interface IdentitiesOptions {
-  readonly bootId: string;
   readonly deviceId: string;
   readonly engine: Pick<ContainerEngine, "addresses" | "start">;
   readonly log: Logger;
@@ -55,9 +54,7 @@ interface Attachment {
   staticAddress?: string | undefined;
   /** The last run whose address was read. */
   run?: string;
-  /** All runs in the latest listing that had that run. */
-  listedBeside?: ReadonlySet<string>;
-  /** Whether that run lacks the address at which its clients expect it. */
+  /** Whether that run lacks its network. */
   isMisplaced?: boolean;
 }
 
@@ -67,16 +64,13 @@ export class ContainerIdentities {
   readonly #identities = new Map<string, KeptIdentity>();
   /** The attachments, keyed by container ID. */
   #attachments = new Map<string, Attachment>();
-  /** Whether the restored addresses are from this boot, so that running clients may have looked them up. */
-  #isSameBoot = false;
 
   constructor(options: IdentitiesOptions) {
     this.#options = options;
   }
 
   /** Restores the identities that the previous agent process saved. */
-  restore({ bootId, identities = [] }: Pick<KeptWorkloads, "bootId" | "identities">): void {
-    this.#isSameBoot = bootId === this.#options.bootId;
+  restore({ identities = [] }: Pick<KeptWorkloads, "identities">): void {
     for (const identity of identities) this.#identities.set(podmanName(identity), identity);
   }
 
@@ -101,28 +95,20 @@ export class ContainerIdentities {
       else if (isNamed(one)) this.#set(one.owner, { hostname });
     }
     const running = own.filter(({ container }) => container.phase === "running");
-    const runs = new Set(running.map(({ container }) => exactRunOf(container)));
-    for (const one of running) {
-      await this.#readAddress(one, running).catch(ignoreRefusal);
-      const attachment = this.#attachmentOf(one.container.id);
-      if (attachment.run === exactRunOf(one.container)) attachment.listedBeside = runs;
-    }
+    for (const one of running) await this.#readAddress(one).catch(ignoreRefusal);
   }
 
-  async #readAddress(one: Owned, running: readonly Owned[]): Promise<void> {
+  async #readAddress(one: Owned): Promise<void> {
     const { container, owner } = one;
     const attachment = this.#attachmentOf(container.id);
     if (attachment.run === exactRunOf(container)) return;
     this.#options.onProgress();
     const address = await this.#options.engine.addresses.addressOf(container.id, networkName(owner));
     if (address === undefined) return;
-    // A container's first address after a boot is not a move, because the boot has restarted its clients too.
-    const hasRunBefore = attachment.run !== undefined || this.#isSameBoot && Boolean(container.restarts);
-    const hasMoved = hasRunBefore && address !== (this.#identityOf(owner).address ?? address);
     attachment.run = exactRunOf(container);
-    attachment.isMisplaced = address === null || hasMoved && hasEarlierClient(one, running, attachment.listedBeside);
+    attachment.isMisplaced = address === null;
     if (address !== attachment.staticAddress) attachment.staticAddress = undefined;
-    if (address === null || attachment.isMisplaced) return;
+    if (address === null) return;
     this.#set(owner, { address });
     // At boot, Podman may give a container of an older agent the address of one that has not started yet.
     for (const peer of this.#peersOf(owner).filter((peer) => peer.address === address)) {

@@ -84,6 +84,8 @@ const EVENTS: Record<string, (world: WorkloadWorld) => Promise<unknown>> = {
 
 for (const creator of ["this", "an older"]) {
   for (const [event, happen] of Object.entries(EVENTS)) {
+    // Podman gives a container with a dynamic address another one when it restarts the container after a crash.
+    if (creator === "an older" && event.startsWith("a crash")) continue;
     test(creator, `keep their addresses and host names through ${event}`, async (world) => {
       const before = addresses(world);
       await happen(world);
@@ -112,55 +114,6 @@ test("an older", "may take a new one's address at boot, which then gets another 
     assertEquals(addresses(world), ["10.89.0.254", "10.89.0.2", "10.89.0.4", "10.89.0.5"]);
   }
   assertEquals(lines.filter((line) => /address is taken.*"db".*"10.89.0.2"/.test(line)).length, 1);
-});
-
-test("an older", "stay at a new address that their dependants have looked up", async (world) => {
-  for (const name of ["api", "proxy"]) world.engine.restart(idOf(world, name));
-  const moved = addressOf(world, "api");
-  await world.clock.advance(70_000);
-  assertEquals(addressOf(world, "api"), moved);
-});
-
-test(
-  "an older",
-  "return to their address after a crash in the second in which a dependant has started",
-  async (world) => {
-    const before = addressOf(world, "api");
-    world.engine.restart(idOf(world, "proxy"));
-    world.engine.tickS = 0;
-    await world.clock.advance(70_000);
-    world.engine.restart(idOf(world, "api"));
-    world.engine.tickS = 1;
-    await world.clock.advance(70_000);
-    assertEquals(addressOf(world, "api"), before);
-  },
-);
-
-test("an older", "stay at a new address if their dependants have crashed with them in one second", async (world) => {
-  world.engine.passTime(60);
-  world.engine.tickS = 0;
-  for (const name of ["proxy", "api"]) world.engine.restart(idOf(world, name));
-  world.engine.tickS = 1;
-  const moved = addressOf(world, "api");
-  await world.clock.advance(70_000);
-  assertEquals(addressOf(world, "api"), moved);
-});
-
-test("an older", "return to their address after a crash in the second of their own start", async (world) => {
-  world.engine.tickS = 0;
-  for (const name of ["api", "proxy"]) {
-    await world.engine.stop(idOf(world, name));
-    await world.engine.start(idOf(world, name));
-  }
-  world.forsake();
-  world.kept = NOTHING_KEPT;
-  world.begin();
-  await world.clock.advance(70_000);
-  const before = addressOf(world, "api");
-  world.engine.restart(idOf(world, "api"));
-  world.engine.tickS = 1;
-  await world.clock.advance(70_000);
-  assertEquals(addressOf(world, "api"), before);
 });
 
 test("this", "get their network back if a power cut has left them without it", async (world) => {

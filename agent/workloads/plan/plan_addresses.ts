@@ -4,8 +4,8 @@
  * @module
  */
 import type { EngineContainer } from "../../podman/port.ts";
-import { isDependantOf, matchesSpec, specDigests } from "../container_labels.ts";
-import { type Owned, runOf } from "./deployment_record.ts";
+import { matchesSpec, specDigests } from "../container_labels.ts";
+import { runOf } from "./deployment_record.ts";
 import type { SlotPlan } from "./plan_slots.ts";
 
 function numberOf(address: string): number {
@@ -36,22 +36,6 @@ export function chooseAddress(subnet: string, taken: readonly string[], preferre
 /** Names a run. The restart count tells apart two runs that began in the same second. */
 export function exactRunOf(container: EngineContainer): string {
   return `${runOf(container)}+${container.restarts ?? 0}`;
-}
-
-/**
- * Whether a client may still use the address that `moved` had before its latest start. Its clients are its running
- * dependants or, if it has none, all running containers of its deployment.
- *
- * @param earlierRuns The runs that were listed beside the previous run of `moved`. They began before its latest start,
- * which Podman's whole seconds may not show
- */
-export function hasEarlierClient(moved: Owned, running: readonly Owned[], earlierRuns?: ReadonlySet<string>): boolean {
-  const peers = running.filter(({ owner }) => owner.deploymentId === moved.owner.deploymentId);
-  const dependants = peers.filter(({ container }) => isDependantOf(moved.owner.container, container));
-  const clients = dependants.length > 0 ? dependants : peers;
-  return clients.some(({ container }) =>
-    container.startedAtS < moved.container.startedAtS || earlierRuns?.has(exactRunOf(container))
-  );
 }
 
 /** Whether a container belongs on its deployment's network. False if its spec was not recorded and is only a guess. */

@@ -1,10 +1,6 @@
 /**
- * Restarts a container that runs without the address at which its clients expect it. That has two causes:
- *
- * - An older agent created the container with a dynamic address, and Podman 5 has restarted it after an exit.
- * - The power failed while the agent was making its address static, which left it without its network.
- *
- * The restart makes the address static, so a container needs it only once.
+ * Restarts a container that runs without its network, because the power failed while the agent was assigning its
+ * address. The restart completes that assignment, so a container needs it only once.
  *
  * @module
  */

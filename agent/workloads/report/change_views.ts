@@ -2,8 +2,6 @@
  * Builds the status that a deployment reports during an update or a rollback. That status lists the incoming containers
  * instead of the outgoing ones. This module does no I/O.
  *
- * Do not reword the rollback errors: older versions of `fleet-operator` recognize a rollback by their text.
- *
  * @module
  */
 import { defined } from "../../../contracts/core/defined.ts";

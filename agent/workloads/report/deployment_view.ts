@@ -113,7 +113,7 @@ export function hasRestarted(slots: readonly SlotPlan[], facts: SlotFacts): bool
 
 /**
  * Returns the fields that a status copies from the desired state, so that the operator can tell which change the status
- * is about. An older `fleet-operator` does not set the `version` field, and compares only `generation`.
+ * is about. An entry that an early release has stored has no `version`, and only `generation` identifies it.
  */
 export function identityOf({ deploymentId, generation, name, revision, values, version }: DesiredStateEntry) {
   const named = version === undefined ? {} : { version, revision };

@@ -1,8 +1,7 @@
 /**
  * Publishes each deployment's status to NATS when it changes, and deletes the status when the deployment is removed.
  *
- * The publisher has its own loop, so that a slow NATS never delays the containers. It opens the status bucket only on
- * first use, because older versions of `fleet-operator` do not create that bucket.
+ * The publisher has its own loop, so that a slow NATS never delays the containers.
  *
  * @module
  */
@@ -235,7 +234,7 @@ function trimContainersToFit(view: Omit<DeploymentView, "deploymentId">): Deploy
 function continues(present: DeploymentStatus, view: Omit<DeploymentView, "deploymentId">): boolean {
   if (present.phase !== view.phase || present.generation !== view.generation) return false;
   if (present.values !== view.values) return false;
-  // `version` identifies the workload. Older releases of the agent and of `fleet-operator` omit that field, so its
+  // `version` identifies the workload. An entry or a status that an early release has stored lacks that field, so its
   // absence does not mean that the workload has changed.
   if (present.version === undefined || view.version === undefined) return true;
   return present.version === view.version && present.revision === view.revision;

@@ -41,7 +41,6 @@ Deno.test("fleetctl restart", async (t) => {
     await report(false);
     await fails(`${command} d web`, 3, "Podman is not enabled");
     await report(true);
-    await fails(`${command} d web --recreate`, 1, "too old for --recreate");
     await fails(`${as(READ_ONLY_USER)} d web`, 6, "read-only login");
     await fails(`${command} d web`, 5, "Cannot restart web on d: it is offline");
     for (const words of ["d", "d web/a/b", "d web/A", "d web/"]) await fails(`${command} ${words}`.trim(), 2);

@@ -42,7 +42,7 @@ import { RECOVERY } from "./recovery.ts";
 import { RECURRING_WORK } from "./recurring_work.ts";
 import { REPORTED_FIELDS } from "./reported_fields.ts";
 import { RESUMED_PULLS } from "./resumed_pulls.ts";
-import { DOWNGRADED_ADDRESSES, STABLE_ADDRESSES } from "./stable_addresses.ts";
+import { STABLE_ADDRESSES } from "./stable_addresses.ts";
 import { STACKS } from "./stacks.ts";
 import { SUPPORT } from "./support.ts";
 import { SYSTEM_UPGRADES } from "./system_upgrades.ts";
@@ -95,7 +95,6 @@ export const SCENARIOS: readonly Scenario[] = [
   DOCKER_DIFFERENCES,
   ...RECURRING_WORK,
   STABLE_ADDRESSES,
-  DOWNGRADED_ADDRESSES,
   COMPOSE_STACK,
   REAL_STACK,
   FROM_COMPOSE,

@@ -5,7 +5,6 @@
  */
 import { assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
-import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
@@ -88,7 +87,7 @@ async function hostnames(device: Device): Promise<string[]> {
 
 export const STABLE_ADDRESSES: Scenario = {
   name: "stable-addresses",
-  title: "a proxy reaches old and new containers under their host names after a release, crashes and reboots",
+  title: "a proxy reaches old and new containers under their host names after a release, a crash and reboots",
   options: { ...WORKLOAD_OPTIONS, commit: SIXTH_RELEASE },
   tools: ["git"],
   async run(lab) {
@@ -114,7 +113,7 @@ export const STABLE_ADDRESSES: Scenario = {
     assertNotEquals(moved, inherited);
     assertStringIncludes(await device.sh(`journalctl -u ${AGENT}`), "address is taken");
 
-    for (const name of ["api", "queue"]) await device.sh(`kill -KILL ${(await inspect(device, name)).pid}`);
+    await device.sh(`kill -KILL ${(await inspect(device, "api")).pid}`);
     assertEquals(await hostnames(device), names);
 
     await device.cut();
@@ -122,29 +121,5 @@ export const STABLE_ADDRESSES: Scenario = {
     assertEquals(await hostnames(device), names);
     assertEquals((await inspect(device, "api")).address, moved);
     assertEquals((await inspectAll()).map(({ id }) => id), ids);
-  },
-};
-
-export const DOWNGRADED_ADDRESSES: Scenario = {
-  ...STABLE_ADDRESSES,
-  name: "downgraded-addresses",
-  title: "after a downgrade, the older agent recreates a container whose static address is taken at boot",
-  async run(lab) {
-    const { device, fleet, paths } = lab;
-    const release = releaserOf(lab);
-    await importAppImage(device);
-    await release(1, {});
-    await assertEnd(lab, await lab.release({ version: "1.1.0" }), { version: "1.1.0", phase: "complete" });
-    await release(2, COLLIDING);
-
-    const bytes = await Deno.readFile(device.hostPath(`${paths.binariesDirectory}/fleet-agent-v1.0.0`));
-    const url = fleet.host.answer("/older-agent", { kind: "file", bytes });
-    const downgrade = await lab.upgrade("1.0.0", { url, sha256: sha256Hex(bytes), sizeBytes: bytes.length });
-    await assertEnd(lab, downgrade, { version: "1.0.0", phase: "complete" });
-    const { id } = await inspect(device, "api");
-    await device.shutDown("reboot");
-    await device.boot();
-    await hostnames(device);
-    assertNotEquals((await inspect(device, "api")).id, id);
   },
 };
