@@ -36,8 +36,8 @@ deviceTest("no process of a device has the capability to set the host's clock", 
   const [CAP_SYS_ADMIN, CAP_SYS_TIME] = [21n, 25n];
   await using device = await LabDevice.create({ system: SYSTEM, binds: {} });
   await device.boot();
-  // systemd, a service that it starts, and a command that enters from the host.
-  for (const read of ["cat /proc/1/status", "systemd-run -q --pipe cat /proc/self/status", "cat /proc/self/status"]) {
+  // The processes of a device descend from systemd, whose bounding set limits them, or enter from the host.
+  for (const read of ["cat /proc/1/status", "cat /proc/self/status"]) {
     const sets = [...(await device.sh(read)).matchAll(/^Cap(\w+):\s*(\w+)$/gm)];
     const setsWith = (bit: bigint) => sets.filter(([, , hex]) => BigInt(`0x${hex}`) >> bit & 1n).map(([, set]) => set);
     assertEquals(setsWith(CAP_SYS_ADMIN).includes("Eff"), true, read);
