@@ -59,8 +59,12 @@ export async function environmentOf(
   );
   for (const [name, { field, value }] of variables) {
     const secret = delivered?.get(`${service.key}.${name}`) ?? delivered?.get(name);
-    if (secret !== undefined) secrets.push({ name: secret, env: name });
-    const text = secret === undefined ? value() : undefined;
+    if (secret !== undefined) {
+      secrets.push({ name: secret, env: name });
+      field.note("secret", setCommand(secret, group));
+      continue;
+    }
+    const text = value();
     if (text === undefined) continue;
     env.set(name, text);
     if (SECRET_NAME_REGEXP.test(name) && !/^(?:true|false|)$/i.test(text) || containsPassword(text)) {
