@@ -40,7 +40,7 @@ const ONLY_APPLY_REFUSES: Readonly<Record<string, RegExp>> = {
   "Two values must differ":
     /is a second|another (?:container|volume|mount|secret|file)|(?:listed|published) twice|by env too|must differ from start/,
   "A value must fit another":
-    /must be the name|no container of|has no healthCheck|at most hard|must have the same (?:mode|checkout)/,
+    /must be the name|no container of|has no healthCheck|at most hard|along dependsOn|must have the same (?:mode|checkout)/,
   "A value must make sense":
     /not a valid date|\.cron: \w+ "|never fires|not a URL|from port|may mount|not an IP|not JSON|zone of a place/,
   "The whole must not be too large": /bytes as JSON|env\.A: has 10000 characters/,

@@ -10,7 +10,7 @@ import { decodeError } from "../core/codec.ts";
 import { firstRepeated } from "./container_formats.ts";
 import type { UsedSecret } from "./container_secret.ts";
 import { type ContainerSettings, SECRET_MODE_DEFAULT } from "./container_settings.ts";
-import { ENVIRONMENT_MAX } from "../core/limits.ts";
+import { CONTAINER_STOP_MAX_S, CONTAINER_STOP_SHORT_S, ENVIRONMENT_MAX } from "../core/limits.ts";
 import type { Rule } from "../core/schema.ts";
 
 /** The fields of a container that the checks read. */
@@ -21,6 +21,7 @@ interface Container extends ContainerSettings {
   readonly volumes?: { readonly target: string }[];
   readonly networkMode?: string;
   readonly restartPolicy?: string;
+  readonly stopTimeoutSeconds?: number;
   readonly healthCheck?: unknown;
   readonly secrets?: UsedSecret[];
 }
@@ -163,6 +164,32 @@ export function checkDependencies(containers: readonly Container[], path: string
   if (stuck < 0) return;
   const names = containers.filter((container) => !ordered.includes(container)).map(({ name }) => name).join(", ");
   throw decodeError(`${path}[${stuck}].dependsOn`, `leads into a cycle, so these would never start: ${names}`);
+}
+
+/**
+ * Checks that the long stops along each chain of dependants fit into {@link CONTAINER_STOP_MAX_S}. Short stops do not
+ * count, so a chain of them may have any length. The containers must have passed {@link checkDependencies}.
+ *
+ * @throws {FleetError} `E_DECODE`
+ */
+export function checkStopTimeouts(containers: readonly Container[], path: string): void {
+  // For each container, the slowest chain of long stops among itself and all that it depends on.
+  const slowest = new Map<string, { seconds: number; stops: string[] }>();
+  for (const container of startOrder(containers)) {
+    const { dependsOn = [], name, stopTimeoutSeconds: own = 0 } = container;
+    const [after = { seconds: 0, stops: [] }] = dependsOn.flatMap((other) => slowest.get(other.name) ?? [])
+      .sort((one, other) => other.seconds - one.seconds);
+    const chain = own > CONTAINER_STOP_SHORT_S
+      ? { seconds: own + after.seconds, stops: [`${name} ${own}`, ...after.stops] }
+      : after;
+    if (chain.seconds > CONTAINER_STOP_MAX_S) {
+      throw decodeError(
+        `${path}[${containers.indexOf(container)}].stopTimeoutSeconds`,
+        `makes ${chain.seconds} seconds along dependsOn (${chain.stops.join(", ")}), at most ${CONTAINER_STOP_MAX_S}`,
+      );
+    }
+    slowest.set(name, chain);
+  }
 }
 
 /**

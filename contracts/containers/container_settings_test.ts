@@ -67,6 +67,27 @@ pure("podmanV0 names the field and the problem of a bad setting", () => {
   }
 });
 
+pure("the long stops along a chain of dependants add up to at most ten minutes", () => {
+  const stops = (stopTimeoutSeconds: number, name: string, ...others: string[]) =>
+    named(name, { stopTimeoutSeconds, dependsOn: others.map((name) => ({ name })) });
+  const stack = (webSeconds: number) => [
+    stops(200, "db"),
+    stops(31, "cache"),
+    stops(webSeconds, "web", "cache", "api"),
+    stops(30, "api", "db"),
+    stops(400, "worker", "db"),
+    stops(600, "alone"),
+  ];
+  const shortChain = Array.from({ length: 30 }, (_, at) => stops(30, `c${at}`, ...at === 0 ? [] : [`c${at - 1}`]));
+  for (const containers of [stack(399), stack(400), shortChain]) {
+    assertEquals(podmanV0({ containers }, "").containers.length, containers.length);
+  }
+  assertEquals(
+    problem(...stack(401)),
+    "containers[2].stopTimeoutSeconds: makes 601 seconds along dependsOn (web 401, db 200), at most 600",
+  );
+});
+
 pure("startOrder() puts a container after those that it depends on, and keeps the order otherwise", () => {
   const containers = [after("web", "api"), named("cache"), after("api", "db", "cache"), named("db"), named("log")];
   assertEquals(startOrder(containers).map(({ name }) => name), ["cache", "db", "api", "web", "log"]);

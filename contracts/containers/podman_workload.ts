@@ -18,7 +18,13 @@ import {
   text,
 } from "../core/codec.ts";
 import { checkout, checkSharedCheckouts } from "./checkout.ts";
-import { checkContainer, checkDependencies, CONTAINER_RULES, DEPENDENCY_RULE } from "./container_conflicts.ts";
+import {
+  checkContainer,
+  checkDependencies,
+  checkStopTimeouts,
+  CONTAINER_RULES,
+  DEPENDENCY_RULE,
+} from "./container_conflicts.ts";
 import { containerName, containerPath, environmentName, firstRepeated, NO_DOT_SEGMENTS } from "./container_formats.ts";
 import { usedSecret } from "./container_secret.ts";
 import { CONTAINER_SETTINGS, OWNER_ID_MAX } from "./container_settings.ts";
@@ -32,6 +38,7 @@ import {
   CONTAINER_MEMORY_MIN_MIB,
   CONTAINER_STOP_DEFAULT_S,
   CONTAINER_STOP_MAX_S,
+  CONTAINER_STOP_SHORT_S,
   CONTAINER_USER_MAX_CHARS,
   DEPLOYMENT_CONTAINERS_MAX,
   ENVIRONMENT_MAX,
@@ -269,7 +276,8 @@ const containerShape = object({
     optional(oneOf(RESTART_POLICIES)),
   ),
   stopTimeoutSeconds: described(
-    `The time from the stop signal to SIGKILL. Default ${CONTAINER_STOP_DEFAULT_S}.`,
+    `The time from the stop signal to SIGKILL. Default ${CONTAINER_STOP_DEFAULT_S}. Along a chain of dependsOn, the ` +
+      `timeouts above ${CONTAINER_STOP_SHORT_S} may add up to ${CONTAINER_STOP_MAX_S}.`,
     optional(integer(0, CONTAINER_STOP_MAX_S)),
   ),
   labels: described("Labels of the container in Podman.", optional(containerLabels)),
@@ -375,6 +383,7 @@ const workload = refined(
     const taken = firstRepeated(ports.map(({ key }) => key));
     if (taken !== undefined) throw decodeError(ports[taken]?.at ?? at, "is published twice");
     checkDependencies(value.containers, at);
+    checkStopTimeouts(value.containers, at);
     checkSharedCheckouts(value.containers, at);
     return value;
   },

@@ -261,10 +261,12 @@ export const VOLUME_PATH_MAX_CHARS = 1_024;
 /** Maximum length of the user of a container, in characters: a name or number, and a group likewise. */
 export const CONTAINER_USER_MAX_CHARS = 65;
 /**
- * Longest time that a container may take to stop, in s. An agent that is shutting down has to wait for a stop in
- * progress.
+ * Longest time that a container may take to stop, in s. The long stops along a chain of dependants must fit into this
+ * time together, because a shutdown has to wait for each in turn.
  */
-export const CONTAINER_STOP_MAX_S = 30;
+export const CONTAINER_STOP_MAX_S = 600;
+/** Longest stop timeout that does not make a long stop, in s. Agents up to entry schema 6 accept no longer one. */
+export const CONTAINER_STOP_SHORT_S = 30;
 /** Default stop timeout of a container, in s, as in Podman. */
 export const CONTAINER_STOP_DEFAULT_S = 10;
 /** Smallest memory limit of a container, in MiB: the runtime itself does not start with less. */

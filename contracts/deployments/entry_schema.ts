@@ -10,6 +10,7 @@
 import { SECRET_MODE_DEFAULT } from "../containers/container_settings.ts";
 import type { PodmanV0, WorkloadContainer } from "../containers/podman_workload.ts";
 import { VALUES_ENTRY_SCHEMA } from "../containers/secrets.ts";
+import { CONTAINER_STOP_SHORT_S } from "../core/limits.ts";
 import type { DesiredDeployment } from "./fleet_deployment.ts";
 
 /** The schema version of desired-state entries that every agent understands. */
@@ -18,7 +19,7 @@ export const DESIRED_ENTRY_SCHEMA = 1;
  * The newest schema version of desired-state entries that this program understands. It is raised for new fields that an
  * agent must not ignore.
  */
-export const DESIRED_ENTRY_SCHEMA_NEWEST = 6;
+export const DESIRED_ENTRY_SCHEMA_NEWEST = 7;
 /** The schema version that has `init` and `checkout`. */
 export const CHECKOUT_ENTRY_SCHEMA = 6;
 
@@ -66,6 +67,10 @@ const DEVICE_PATH = [need(4, "", () => true), need(5, "if it has a colon", (path
 const SECRET_MODE = [
   need(5, `unless ${SECRET_MODE_DEFAULT}`, (mode: string) => mode.padStart(4, "0") !== SECRET_MODE_DEFAULT),
 ];
+const STOP_TIMEOUT = [
+  need(1, "", () => true),
+  need(7, `if above ${CONTAINER_STOP_SHORT_S}`, (seconds: number) => seconds > CONTAINER_STOP_SHORT_S),
+];
 
 /**
  * Marks a field of the entry that needs no schema, because an agent that ignores it still runs the right containers.
@@ -96,7 +101,7 @@ const CONTAINER_FIELDS: FieldSchemas<WorkloadContainer> = {
   user: 1,
   networkMode: 1,
   restartPolicy: 1,
-  stopTimeoutSeconds: 1,
+  stopTimeoutSeconds: STOP_TIMEOUT,
   labels: 1,
   limits: { memoryMiB: 2, cpuPercent: 2 },
   healthCheck: {

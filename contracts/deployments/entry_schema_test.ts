@@ -38,6 +38,7 @@ pure("an entry requires the oldest agent that supports all its fields", () => {
   ) {
     assertEquals(schemaOf(used), 5);
   }
+  assertEquals([0, 30, 31, 600].map((stopTimeoutSeconds) => schemaOf({ stopTimeoutSeconds })), [1, 1, 7, 7]);
   assertEquals([schemaOf({ init: false }), schemaOf({ init: true })], [1, 6]);
   for (const checkout of [{}, { files: [] }, { packedFiles: "AAAA" }, { files: [{ target: "/a", content: "" }] }]) {
     assertEquals(schemaOf({ volumes: [{ type: "named", source: "a", target: "/a", checkout }] }), 6);

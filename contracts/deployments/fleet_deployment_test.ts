@@ -31,7 +31,7 @@ import {
   BUCKET_HEADERS_MAX_BYTES,
   CONTAINER_NAME_MAX_CHARS,
   CONTAINER_STOP_DEFAULT_S,
-  CONTAINER_STOP_MAX_S,
+  CONTAINER_STOP_SHORT_S,
   DEPLOYMENT_CONTAINERS_MAX,
   DEPLOYMENT_STATUS_MAX_BYTES,
   DESIRED_STATE_MAX_BYTES,
@@ -227,10 +227,10 @@ pure("a few deployment statuses per device fit the bucket, under the device's ke
   ]);
 });
 
-pure("limits: a stop, or any other single mutation, finishes before its callers time out", () => {
-  assertLess(CONTAINER_STOP_DEFAULT_S, CONTAINER_STOP_MAX_S + 1);
-  assertLess(CONTAINER_STOP_MAX_S * 1_000, DRAIN_MUTATION_TIMEOUT_MS);
-  assertLess(CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS, LOOP_STALL_MS);
+pure("limits: a short stop, or any other single mutation, finishes before its callers time out", () => {
+  assertLess(CONTAINER_STOP_DEFAULT_S, CONTAINER_STOP_SHORT_S + 1);
+  assertLess(CONTAINER_STOP_SHORT_S * 1_000, DRAIN_MUTATION_TIMEOUT_MS);
+  assertLess(CONTAINER_STOP_SHORT_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS, LOOP_STALL_MS);
   assertLess(PODMAN_REQUEST_TIMEOUT_MS, DRAIN_MUTATION_TIMEOUT_MS);
   assertLess(WORKLOAD_RETRY_MIN_MS, WORKLOAD_RETRY_MAX_MS);
   assertLess(WORKLOAD_SETTLE_MS, WORKLOAD_RESYNC_MS);

@@ -75,7 +75,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
       ...networkOf(service, services),
       dependsOn: dependenciesOf(service, services, root),
       init: initOf(service, waive),
-      ...lifecycleOf(service),
+      ...lifecycleOf(service, waive),
       ...resourcesOf(service),
       ...rightsOf(service),
       labels: labelsOf(service),

@@ -7,6 +7,7 @@ import { posix } from "node:path";
 import { ADDABLE_CAPABILITIES, STOP_SIGNALS } from "../../contracts/containers/container_settings.ts";
 import {
   CONTAINER_STOP_MAX_S,
+  CONTAINER_STOP_SHORT_S,
   HEALTH_INTERVAL_MAX_S,
   HEALTH_RETRIES_MAX,
   HEALTH_START_MAX_S,
@@ -88,16 +89,29 @@ export function initOf(service: Field, waivers: readonly string[]): true | undef
   return true;
 }
 
-export function lifecycleOf(service: Field) {
+export function lifecycleOf(service: Field, waivers: readonly string[]) {
   return {
     restartPolicy: restartPolicyOf(service),
     stopSignal: service.get("stop_signal").read((signal) =>
       Object.keys(STOP_SIGNALS).find((name) => String(STOP_SIGNALS[name]) === signal) ??
         signal.toUpperCase().replace(/^(?:SIG)?/, "SIG")
     ),
-    stopTimeoutSeconds: readCapped(service.get("stop_grace_period"), parseSeconds, CONTAINER_STOP_MAX_S),
+    stopTimeoutSeconds: stopTimeoutOf(service.get("stop_grace_period"), waivers),
     healthCheck: healthCheckOf(service.get("healthcheck")),
   };
+}
+
+/**
+ * Converts `stop_grace_period`. If the period is within the limit, a waiver makes it a short stop, so that a running
+ * deployment need not change, nor its agents.
+ */
+function stopTimeoutOf(field: Field, waivers: readonly string[]): number | undefined {
+  const seconds = field.read(parseSeconds) ?? 0;
+  if (isWaived(field, waivers) && seconds > CONTAINER_STOP_SHORT_S && seconds <= CONTAINER_STOP_MAX_S) {
+    field.loss(`is cut to ${CONTAINER_STOP_SHORT_S} s; remove the waiver to get ${seconds} s`);
+    return CONTAINER_STOP_SHORT_S;
+  }
+  return readCapped(field, parseSeconds, CONTAINER_STOP_MAX_S);
 }
 
 /**

@@ -215,6 +215,10 @@ export const ONLY_SERVER_ACCEPTS: readonly Changes[] = [
     uid: 1,
   }]]],
   ["FleetDeployment", `${APP}.tmpfs`, [[{ target: "/etc/shop" }]]],
+  ["FleetDeployment", "spec.podmanV0.containers", [[
+    { name: "db", image: "localhost/a:1", stopTimeoutSeconds: 31 },
+    { name: "app", image: "localhost/a:1", stopTimeoutSeconds: 570, dependsOn: [{ name: "db" }] },
+  ]]],
   ["FleetDeployment", `${APP}.dependsOn`, [[{ name: "metrics", condition: "healthy" }]]],
   ["FleetDeployment", `${APP}.volumes`, [
     [{ ...CHECKED_OUT, checkout: {} }, { ...CHECKED_OUT, target: "/b" }],

@@ -5,7 +5,7 @@
  * @module
  */
 import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
-import { CONTAINER_STOP_MAX_S } from "../../../contracts/core/limits.ts";
+import { CONTAINER_STOP_SHORT_S } from "../../../contracts/core/limits.ts";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
 import { containerOf, entryOf } from "../../../testing/samples/workload_samples.ts";
 import { CONTAINER_PROVEN_MS, DRAIN_MUTATION_TIMEOUT_MS } from "../../config.ts";
@@ -233,9 +233,9 @@ Deno.test("a replacement leaves a running container whenever the agent is stoppe
   }
 });
 
-Deno.test("a replacement's longest stop and verification fit within a drain", () => {
+Deno.test("a replacement's short stop and verification fit within a drain", () => {
   // The old container takes all its time, or the new one does when it is rolled back; never both in one drain.
-  assertLess(CONTAINER_STOP_MAX_S * 1_000 + CONTAINER_PROVEN_MS, DRAIN_MUTATION_TIMEOUT_MS);
+  assertLess(CONTAINER_STOP_SHORT_S * 1_000 + CONTAINER_PROVEN_MS, DRAIN_MUTATION_TIMEOUT_MS);
 });
 
 replaceTest(

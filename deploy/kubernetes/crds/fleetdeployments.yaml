@@ -406,11 +406,12 @@ spec:
                               - always
                               - unless-stopped
                           stopTimeoutSeconds:
-                            description: The time from the stop signal to SIGKILL. Default 10. From 0 to 30.
+                            description: The time from the stop signal to SIGKILL. Default 10. Along a chain of dependsOn, the timeouts above 30 may
+                              add up to 600. From 0 to 600.
                             type: integer
                             format: int64
                             minimum: 0
-                            maximum: 30
+                            maximum: 600
                           labels:
                             description: "Labels of the container in Podman. Up to 64 entries. Each key: a label key such as site or
                               example.com/site, up to 317 characters. Each value: a label value (letters, digits and

@@ -436,7 +436,7 @@ Deno.test("from-compose fails on a key that changes the stack, until it is waive
     ["enviroment: {A: b}", "web.enviroment", "did you mean environment?"],
     ["deploy: {resources: {limits: {pids: 9}}}", "web.deploy", "limits.pids: has no counterpart"],
     ["uid: 1000", "web.uid", "has no counterpart"],
-    ["stop_grace_period: 2m", "web.stop_grace_period", "is 120 s"],
+    ["stop_grace_period: 10m1s", "web.stop_grace_period", "is 601 s, and would be cut to the limit of 600 s"],
     ["cap_add: [SYS_ADMIN]", "web.cap_add", "SYS_ADMIN"],
     ["sysctls: {vm.swappiness: 1}", "web.sysctls", "net.*"],
     ["volumes: ['/var/run/docker.sock:/s']", "web.volumes", "control the engine"],
@@ -603,6 +603,24 @@ Deno.test("from-compose notes an image that comes from a variable's default", as
   }
   assertEquals((await converted(compose, {}, "--env TAG=1.1")).err, "");
   assertEquals((await converted(compose, { ".env": "TAG=1.1" })).err, "");
+});
+
+Deno.test("from-compose carries over a long stop, unless it is waived or its chain is too long", async () => {
+  const secondsOf = async (keys: string, flags = "") =>
+    (await converted(web(keys), {}, flags)).first.stopTimeoutSeconds;
+  assertEquals([await secondsOf(""), await secondsOf("stop_grace_period: 10m")], [undefined, 600]);
+  assertEquals(await secondsOf("stop_grace_period: 2m", "--waive stop_grace_period"), 30);
+  assertEquals(await secondsOf("stop_grace_period: 1h", "--waive stop_grace_period"), 600);
+  const chain = web("stop_grace_period: 10m, depends_on: [db]", "  db: {image: redis, stop_grace_period: 1m}");
+  assertStringIncludes(
+    (await convert(chain)).err,
+    "services.web: in the manifest, stopTimeoutSeconds: makes 660 seconds along dependsOn (web 600, db 60), at most 600",
+  );
+});
+
+Deno.test("from-compose lists the command that sets each secret of --secret", async () => {
+  const { err } = await converted(web("environment: [DB_PASSWORD]"), {}, "--secret DB_PASSWORD=shop-db");
+  assertEquals(noted(err, "deliver each with its command"), ["web: fleetctl secret set shop-db --group edge"]);
 });
 
 Deno.test("from-compose carries over init, unless it is waived", async () => {
