@@ -1,11 +1,11 @@
-/** An earlier `fleetctl` restores today's backups, as it must after a downgrade. */
+/** The previous `fleetctl` restores today's backups, as it must after a downgrade. */
 import { assertEquals } from "@std/assert";
 import { BUSY_BUCKET, listEntries, takeBusyBackup } from "../../testing/fleetctl/busy_backup.ts";
 import { tryProgram } from "../../testing/run_program.ts";
 import { startShippedServer } from "../../testing/servers/nats/nats_server.ts";
 import { openTestBus } from "../../testing/servers/nats/test_bus.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
-import { EIGHTH_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { testWithRelease } from "./kept_releases.ts";
 
 testWithRelease("its fleetctl restores every key of a backup whose bucket changed meanwhile", async ({ programs }) => {
   await using stack = new AsyncDisposableStack();
@@ -18,4 +18,4 @@ testWithRelease("its fleetctl restores every key of a backup whose bucket change
   const { code, err } = await tryProgram(programs.fleetctl.path, args);
   assertEquals(code, 0, err);
   assertEquals(await listEntries(bus, BUSY_BUCKET), saved);
-}, { only: [EIGHTH_RELEASE] });
+});

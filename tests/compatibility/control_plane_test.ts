@@ -14,7 +14,7 @@ import { startControlPlane } from "../../testing/servers/nats/control_plane.ts";
 import { startNatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { type EarlierRelease, nameOf } from "../../testing/builds/earlier_release.ts";
-import { LATER_RELEASES, SECOND_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { LATER_RELEASES, PREVIOUS_RELEASE, RELEASE_0_1_0, testWithRelease } from "./kept_releases.ts";
 import { untilShown } from "./mixed_fleet.ts";
 import { JOINED_FLEETS, StoredRelease } from "./stored_release.ts";
 import { tryProgram } from "../../testing/run_program.ts";
@@ -70,7 +70,7 @@ testWithRelease("a control plane's folder keeps serving its devices, before and 
   operator = startOperator();
   await untilShown("the device to log in again", isOnline);
   await succeeds(`nats check --dir ${dir}`);
-}, { only: [SECOND_RELEASE] });
+}, { only: [RELEASE_0_1_0, PREVIOUS_RELEASE] });
 
 for (const stored of [...LATER_RELEASES.map((commit) => new StoredRelease(nameOf(commit))), ...JOINED_FLEETS]) {
   const { name } = stored;

@@ -62,7 +62,6 @@ testWithRelease(
   async (release) => {
     await assertDelta({ publisher: TODAY, updater: await codeOf(release) });
   },
-  { only: LATER_RELEASES },
 );
 
 testWithRelease("today's updater downloads only the changed blocks of an agent that it published", async (release) => {

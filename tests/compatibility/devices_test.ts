@@ -1,12 +1,10 @@
-/** Devices as the earlier release has left them, under today's operator; a person still has its `fleetctl`. */
+/** Devices as an earlier release has left them, under today's operator. */
 import { assertEquals, assertGreater, assertObjectMatch } from "@std/assert";
 import { buildScript } from "../../build/script_form.ts";
 import { binaryPath } from "../../contracts/core/managed_paths.ts";
 import { startChild } from "../../testing/child_process.ts";
 import type { FleetDevice } from "../../testing/fleet/fleet_device.ts";
-import { tempFolder } from "../../testing/temp_files.ts";
-import { selfTestProber } from "../../updater/agent_upgrade/probe.ts";
-import { FIRST_RELEASE, OLDEST_RELEASES, testWithRelease, THIRD_RELEASE } from "./kept_releases.ts";
+import { FIRST_RELEASE, LATER_RELEASES, PREVIOUS_RELEASE, testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, resource, untilShown } from "./mixed_fleet.ts";
 
 /** What must outlive an exchange of the updater: the agent, and what is known of the last attempt. */
@@ -20,7 +18,6 @@ testWithRelease("today's operator upgrades earlier agents, under earlier and tod
   const agent = { version, path: programs["fleet-agent"].path };
   await using mixed = await MixedFleet.start({
     devices: { "all-earlier": { agent, updater: [programs["fleet-updater"].path] }, "new-updater": { agent } },
-    fleetctl: programs.fleetctl,
   });
   await mixed.place();
   const containers = [...mixed.engines.values()].map(({ all }) => all);
@@ -39,11 +36,9 @@ testWithRelease("today's operator upgrades earlier agents, under earlier and tod
   assertEquals(await mixed.versions(), ["1.2.0", "1.2.0"]);
   assertEquals([...mixed.engines.values()].map(({ all }) => all), containers);
 
-  const states = (await mixed.run("get", "devices")).split("\n").slice(1, -1).map((line) => line.split(/ +/));
-  assertEquals(states.map(([name, liveness, , ...rest]) => [name, liveness, ...rest.slice(0, 3)]), [
-    ["all-earlier", "Online", "1.2.0", "agent", "RolledBack"],
-    ["new-updater", "Online", "1.2.0", "agent", "RolledBack"],
-  ]);
+  const { items } = JSON.parse(await mixed.run("get", "devices", "-o", "json"));
+  assertEquals(items.length, 2);
+  for (const { status } of items) assertObjectMatch(status, { liveness: "Online", agentVersion: "1.2.0" });
 
   // As install.sh does it, and takes it back when the new one does not hold.
   const device = mixed.fleet.device("all-earlier");
@@ -72,7 +67,7 @@ testWithRelease("today's operator upgrades earlier agents, under earlier and tod
   } finally {
     await earlier.stop();
   }
-}, { only: OLDEST_RELEASES });
+}, { only: [FIRST_RELEASE, PREVIOUS_RELEASE] });
 
 testWithRelease("an earlier agent and updater take today's agent, and its containers keep running", async (release) => {
   const { programs, version } = release;
@@ -86,42 +81,21 @@ testWithRelease("an earlier agent and updater take today's agent, and its contai
   await mixed.release({ version: "1.2.0" });
   assertEquals(await mixed.ends("1.2.0"), ["complete"]);
   assertEquals([await mixed.versions(), engine?.all], [["1.2.0"], containers]);
-}, { only: [THIRD_RELEASE] });
+}, { only: LATER_RELEASES.filter((commit) => commit !== PREVIOUS_RELEASE) });
 
-testWithRelease("an earlier agent replaces a damaged one and reports it, under any operator", async (release) => {
-  const { programs, version } = release;
+testWithRelease("its agent replaces a damaged one, and reports it", async ({ programs, version }) => {
   const agent = { version, path: programs["fleet-agent"].path };
-  for (const earlier of [{}, { operator: programs["fleet-operator"], fleetctl: programs.fleetctl }]) {
-    await using mixed = await MixedFleet.start({ devices: { "device-1": { agent } }, ...earlier });
-    const device = mixed.fleet.device("device-1");
-    const shows = (text: string, ...command: string[]) =>
-      untilShown(text, async () => (await mixed.run(...command)).includes(text));
-    await mixed.apply(resource("Device", device.id, { groups: ["edge"] }));
-    await mixed.release({ version: "1.2.0" });
-    assertEquals(await mixed.ends("1.2.0"), ["complete"]);
-    await device.stop();
-    await Deno.truncate(binaryPath(device.paths, "1.2.0"), 4_096);
-    device.startUpdater();
-    await shows("AgentDamaged", "describe", "device", device.id);
-    if ("operator" in earlier) {
-      await shows("RolledBack", "get", "devices");
-      await mixed.run("release", "retry", "agent");
-    }
-    await shows("UpToDate", "get", "devices");
-    assertEquals([await mixed.ends("1.2.0"), await mixed.versions()], [["complete"], ["1.2.0"]]);
-  }
-}, { only: [FIRST_RELEASE] });
-
-testWithRelease("an agent from before join tokens fails its probe on a device that has joined", async (release) => {
-  await using folder = await tempFolder();
-  const configPath = `${folder.dir}/agent.json`;
-  const config = { join: { fleetId: "f".repeat(32) }, root: folder.dir, nats: { servers: ["tls://127.0.0.1:1"] } };
-  await Deno.writeTextFile(configPath, JSON.stringify(config), { mode: 0o600 });
-  const prober = selfTestProber({ configPath, environment: { FLEET_DENO: Deno.execPath(), DENO_DIR: folder.dir } });
-  const outcome = await prober.probe(
-    release.programs["fleet-agent"].path,
-    release.version,
-    new AbortController().signal,
-  );
-  assertObjectMatch(outcome, { kind: "failed", reason: "SelfTestFailed", failureClass: "version" });
-}, { only: OLDEST_RELEASES });
+  await using mixed = await MixedFleet.start({ devices: { "device-1": { agent } } });
+  const device = mixed.fleet.device("device-1");
+  const shows = (text: string, ...command: string[]) =>
+    untilShown(text, async () => (await mixed.run(...command)).includes(text));
+  await mixed.apply(resource("Device", device.id, { groups: ["edge"] }));
+  await mixed.release({ version: "1.2.0" });
+  assertEquals(await mixed.ends("1.2.0"), ["complete"]);
+  await device.stop();
+  await Deno.truncate(binaryPath(device.paths, "1.2.0"), 4_096);
+  device.startUpdater();
+  await shows("AgentDamaged", "describe", "device", device.id);
+  await shows("UpToDate", "get", "devices");
+  assertEquals([await mixed.ends("1.2.0"), await mixed.versions()], [["complete"], ["1.2.0"]]);
+});

@@ -1,12 +1,12 @@
-/** What today's operator and `fleetctl status` can tell about an agent of an earlier release. */
+/** What today's operator and `fleetctl status` can tell about an agent of the previous release. */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { RESTARTS_IN_A_ROW_MIN } from "../../fleet/devices/vitals.ts";
 import { FAST_AGENT } from "../../testing/fleet/fleet.ts";
 import { succeeds } from "../../testing/fleetctl/run_command.ts";
-import { OLDEST_RELEASES, testWithRelease } from "./kept_releases.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, until, untilShown } from "./mixed_fleet.ts";
 
-testWithRelease("status reports an earlier agent that keeps restarting, or has lost its updater", async (release) => {
+testWithRelease("status reports its agent when it keeps restarting, or has lost its updater", async (release) => {
   const { programs, version } = release;
   const agentBounds = { ...FAST_AGENT, updaterAwayAfterMs: 3_000 };
   await using mixed = await MixedFleet.start({
@@ -28,4 +28,4 @@ testWithRelease("status reports an earlier agent that keeps restarting, or has l
   await untilSaid("The agent keeps restarting on 1 device: device-1");
   await device?.killUpdater();
   await untilSaid("The agent cannot reach its updater on 1 device: device-1");
-}, { only: OLDEST_RELEASES });
+});

@@ -7,9 +7,9 @@ import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { nameOf } from "../../testing/builds/earlier_release.ts";
 import { importTestSupport } from "./earlier_test_support.ts";
-import { FIRST_RELEASE, OLDEST_RELEASES, testWithRelease } from "./kept_releases.ts";
-import { operatorLogin, runWell } from "./mixed_fleet.ts";
-import { PUBLISHED_RELEASES, StoredRelease } from "./stored_release.ts";
+import { FIRST_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { operatorLogin } from "./mixed_fleet.ts";
+import { PUBLISHED_RELEASES, STORED_RELEASES, StoredRelease } from "./stored_release.ts";
 
 /** One line for every option of the earlier release, as people wrote them. */
 const LINES = `
@@ -220,23 +220,18 @@ Deno.test("fleetctl exits with the exit codes of the earlier release", async () 
   }));
 });
 
-testWithRelease(
-  "fleetctl's machine-readable output keeps everything that the earlier one printed",
-  async (release) => {
-    const { name, programs } = release;
+testWithRelease("fleetctl's machine-readable output keeps everything that it printed", async (release) => {
+  const earlier: { readonly succeeds: typeof succeeds } = await importTestSupport(release, "run_command.ts");
+  for (const stored of STORED_RELEASES) {
     await using fleet = await Fleet.start({ deviceIds: [] });
-    await new StoredRelease(name).putInto(fleet.bus);
-    const earlier = await FleetctlProgram.create({ ...operatorLogin(fleet), program: programs.fleetctl.path });
-    // Where the release can run its fleetctl in this process, that saves the start of a program for each line.
-    const inProcess: typeof succeeds | undefined = OLDEST_RELEASES.map(nameOf).includes(name)
-      ? undefined
-      : (await importTestSupport(release, "run_command.ts")).succeeds;
-    for (const line of [...READINGS, ...name === nameOf(FIRST_RELEASE) ? [] : LATER_READINGS]) {
-      const whole = `--config ${earlier.configFile} ${line} --output json`;
+    await stored.putInto(fleet.bus);
+    const program = release.programs.fleetctl.path;
+    const { configFile } = await FleetctlProgram.create({ ...operatorLogin(fleet), program });
+    for (const line of [...READINGS, ...stored.name === nameOf(FIRST_RELEASE) ? [] : LATER_READINGS]) {
+      const whole = `--config ${configFile} ${line} --output json`;
       // The NATS package has one transport for the whole process, so two versions must not connect at the same time.
-      const [now, printed] = await Promise.all([succeeds(whole), inProcess ? "" : runWell(earlier, whole.split(" "))]);
-      const before = await inProcess?.(whole) ?? printed;
-      assertObjectMatch(read(now), read(before), line);
+      const [now, before] = [await succeeds(whole), await earlier.succeeds(whole)];
+      assertObjectMatch(read(now), read(before), `${stored.name}: ${line}`);
     }
-  },
-);
+  }
+});

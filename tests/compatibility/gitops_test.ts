@@ -1,5 +1,5 @@
 /**
- * During an upgrade the CRDs come first, so earlier programs meet the statuses that exist for GitOps tools.
+ * During an upgrade the CRDs come first, so they meet earlier resources, and the previous programs meet them.
  */
 import { assertEquals, assertObjectMatch } from "@std/assert";
 import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
@@ -11,8 +11,8 @@ import { clusterFleet, manifest, WAIT_MS } from "../../testing/operator/cluster_
 import { ApiServer, missingApiServer } from "../../testing/servers/kubernetes/api_server.ts";
 import { sampleOf } from "../../testing/samples/resource_corpus.ts";
 import { adminLogin } from "../../testing/servers/kubernetes/fleet_namespace.ts";
-import { type EarlierRelease, importFrom } from "../../testing/builds/earlier_release.ts";
-import { LATER_RELEASES, SECOND_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { type EarlierRelease, importFrom, nameOf } from "../../testing/builds/earlier_release.ts";
+import { PREVIOUS_RELEASE, RELEASE_0_1_0, testWithRelease } from "./kept_releases.ts";
 import { startChild } from "../../testing/child_process.ts";
 import { keptScript } from "../../testing/builds/kept_script.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
@@ -26,7 +26,9 @@ testWithRelease("it reads the initial status of every kind, and that of an unrea
     const refused = refusedStatus({ ...release({ name: "odd" }), kind, spec: {}, problem: "spec: is odd" }, 0);
     for (const status of [INITIAL_STATUSES[kind], refused]) assertEquals(KINDS[kind].status(status, ""), status);
   }
-}, { only: LATER_RELEASES });
+});
+
+const isPrevious = ({ name }: EarlierRelease) => name === nameOf(PREVIOUS_RELEASE);
 
 /** Stores the release's export under its own CRDs, and replaces those with today's. */
 async function upgradeCrds(server: ApiServer, release: EarlierRelease): Promise<void> {
@@ -48,7 +50,7 @@ async function upgradeCrds(server: ApiServer, release: EarlierRelease): Promise<
   const today = await FleetctlProgram.create({ ...setup, program: await keptScript("fleetctl") });
   await runWell(today, ["label", "devices", "device-1", "added=today", "--yes"]);
   await runWell(today, importing);
-  for (const program of [today, earlier]) {
+  for (const program of isPrevious(release) ? [today, earlier] : [today]) {
     assertObjectMatch(JSON.parse(await runWell(program, ["export"])), await new StoredRelease(release.name).exported());
   }
 }
@@ -78,12 +80,12 @@ async function runEarlierOperator(server: ApiServer, { programs }: EarlierReleas
 }
 
 testWithRelease(
-  "under today's CRDs, custom resources stay readable and valid, and its operator handles every kind",
+  "under today's CRDs, custom resources stay readable and valid, and the previous operator handles every kind",
   async (release) => {
     await using stack = new AsyncDisposableStack();
     const server = stack.adopt(await ApiServer.start(), (server) => server.stop());
     await upgradeCrds(server, release);
-    await runEarlierOperator(server, release);
+    if (isPrevious(release)) await runEarlierOperator(server, release);
   },
-  { only: [SECOND_RELEASE], skip: missingApiServer() },
+  { only: [RELEASE_0_1_0, PREVIOUS_RELEASE], skip: missingApiServer() },
 );

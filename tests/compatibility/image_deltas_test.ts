@@ -14,7 +14,7 @@ import { evolvingLayers } from "../../testing/samples/layer_samples.ts";
 import { findServer } from "../../testing/servers/artifacts/find_server.ts";
 import { podmanMissing, PodmanService } from "../../testing/servers/podman/podman_service.ts";
 import { RealRegistry } from "../../testing/servers/podman/real_registry.ts";
-import { SEVENTH_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { PREVIOUS_RELEASE, RELEASE_0_3_0, testWithRelease } from "./kept_releases.ts";
 
 const TODAY = { PodmanEngine, pushDeltas };
 const skip = findServer("docker-registry") === null ? "no docker-registry here" : await podmanMissing() ?? null;
@@ -45,9 +45,7 @@ async function assertDelta(
   let logged = "";
   const log = createLogger({ sink: (line) => logged += line, format: "json" });
   const engine = new agent.PodmanEngine(podman.socket, { downloads: { ...podman.downloads, log } });
-  // Up to version 0.4.0, the engine itself had the methods of its image store.
-  const images = engine.imageStore ?? engine;
-  const pull = (tag: number) => images.pull(`${registry.host}/app:${tag}`, AbortSignal.timeout(120_000));
+  const pull = (tag: number) => engine.imageStore.pull(`${registry.host}/app:${tag}`, AbortSignal.timeout(120_000));
   await pull(1);
   await pull(layers.length);
   assertStringIncludes(logged, "pulled an image with deltas");
@@ -58,18 +56,18 @@ async function assertDelta(
 testWithRelease("its agent uses today's deltas, also for renamed files", async (release) => {
   const layers = await chunkLayers(50);
   await assertDelta(await codeOf(release), layers, (registry) => pushDeltas(registry, "app:2", "1"));
-}, { only: [SEVENTH_RELEASE], skip });
+}, { skip });
 
 testWithRelease("today's agent uses the deltas that it published", async (release) => {
   const earlier = await codeOf(release);
   const layers = await evolvingLayers("app", 2, 100_000, 100);
   await assertDelta(TODAY, layers, (registry) => earlier.pushDeltas(registry, "app:2", "1"));
-}, { only: [SEVENTH_RELEASE], skip });
+}, { only: [RELEASE_0_3_0, PREVIOUS_RELEASE], skip });
 
 testWithRelease("today's fleetctl keeps the deltas that it published, and adds others", async (release) => {
   const earlier = await codeOf(release);
-  await assertDelta(earlier, await evolvingLayers("app", 3, 100_000, 100), async (registry) => {
+  await assertDelta(TODAY, await evolvingLayers("app", 3, 100_000, 100), async (registry) => {
     await earlier.pushDeltas(registry, "app:3", "1");
     assertEquals((await pushDeltas(registry, "app:3", "2")).map(({ deltas }) => deltas), [1]);
   });
-}, { only: [SEVENTH_RELEASE], skip });
+}, { only: [RELEASE_0_3_0, PREVIOUS_RELEASE], skip });

@@ -1,12 +1,13 @@
 /** The anonymous volume of a container that an earlier agent created. */
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
+import { nameOf } from "../../testing/builds/earlier_release.ts";
 import { IMAGE } from "../../testing/samples/workload_samples.ts";
-import { OLDEST_RELEASES, testWithRelease } from "./kept_releases.ts";
+import { FIRST_RELEASE, PREVIOUS_RELEASE, testWithRelease } from "./kept_releases.ts";
 import { MixedFleet } from "./mixed_fleet.ts";
 
 testWithRelease(
-  "an upgraded agent passes an image's volume on, and the earlier agent accepts the new container",
-  async ({ programs: { "fleet-agent": earlier }, version }) => {
+  "an upgraded agent passes an image's volume on, and the previous agent accepts the new container",
+  async ({ programs: { "fleet-agent": earlier }, name, version }) => {
     await using mixed = await MixedFleet.start({ devices: { "device-1": { agent: { version, path: earlier.path } } } });
     const [engine] = mixed.engines.values();
     assert(engine !== undefined);
@@ -20,9 +21,10 @@ testWithRelease(
     const after = state();
     assertNotEquals(after[0]?.id, before?.id);
     assertEquals([after[0]?.volumes, engine.volumes.size], [before?.volumes, 1]);
+    if (name !== nameOf(PREVIOUS_RELEASE)) return;
     await mixed.releaseProgram(version, earlier);
     assertEquals(await mixed.ends(version), ["complete"]);
     assertEquals(state(), after);
   },
-  { only: OLDEST_RELEASES },
+  { only: [FIRST_RELEASE, PREVIOUS_RELEASE] },
 );

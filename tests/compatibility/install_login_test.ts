@@ -1,14 +1,14 @@
-/** install.sh judges a new key by what the device's real agent says, whichever release that is. */
+/** install.sh judges a new key by what the device's real agent says. */
 import { assertEquals, assertMatch } from "@std/assert";
 import { fromBundle } from "../../testing/builds/from_bundle.ts";
 import { DEVICE_ID } from "../../testing/samples/agent_samples.ts";
 import { startSecuredPlane } from "../../testing/servers/identity/secured_plane.ts";
 import { InstallSandbox } from "../e2e/install/install_sandbox.ts";
 import { AGENT_LINK, installed, link } from "../e2e/install/installed_device.ts";
-import { testWithRelease, THIRD_RELEASE } from "./kept_releases.ts";
+import { testWithRelease } from "./kept_releases.ts";
 
 /** The stand-in for systemd calls the agent READY with any key, as a token from the previous key would. */
-function provesKeys(agent: readonly string[], option: string): Promise<void> {
+function provesKeys(agent: readonly string[]): Promise<void> {
   return InstallSandbox.use(async (world) => {
     await using plane = await startSecuredPlane();
     await plane.startCalloutProcess();
@@ -34,7 +34,7 @@ function provesKeys(agent: readonly string[], option: string): Promise<void> {
     // There are no buckets and no updater, so a whole self-test fails even with the right key.
     const right = await installKey(identity.keyFile);
     assertEquals([right.code, right.err], [0, ""]);
-    assertMatch((await world.orders()).findLast((order) => order.includes("--config")) ?? "", new RegExp(option));
+    assertMatch((await world.orders()).findLast((order) => order.includes("--config")) ?? "", /--test-login/);
     const before = await Deno.readTextFile(world.device("/etc/harmony-fleet/agent.json"));
     // Only the login that must fail gets a short window. A busy machine could not finish the other within it.
     const short = { natsRetryWindowMs: 3_000, natsConnectTimeoutMs: 3_000 };
@@ -45,11 +45,10 @@ function provesKeys(agent: readonly string[], option: string): Promise<void> {
 }
 
 Deno.test("install.sh tells a failed login from other faults by the agent's exit code", async () => {
-  await provesKeys((await fromBundle("fleet-agent"))([]), "--test-login");
+  await provesKeys((await fromBundle("fleet-agent"))([]));
 });
 
 testWithRelease(
-  "install.sh tells a failed login from other faults by the agent's report",
-  ({ programs }) => provesKeys(["env", `FLEET_DENO=${Deno.execPath()}`, programs["fleet-agent"].path], "--self-test"),
-  { only: [THIRD_RELEASE] },
+  "install.sh tells a failed login from other faults by its agent's exit code",
+  ({ programs }) => provesKeys(["env", `FLEET_DENO=${Deno.execPath()}`, programs["fleet-agent"].path]),
 );

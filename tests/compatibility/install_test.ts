@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { dirname, join } from "node:path";
 import { DEFAULT_CACHE_DIR, REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
-import { OLDEST_RELEASES, testWithRelease } from "./kept_releases.ts";
+import { FIRST_RELEASE, PREVIOUS_RELEASE, RELEASE_0_1_0, testWithRelease } from "./kept_releases.ts";
 import { runProgram } from "../../testing/run_program.ts";
 
 let built: Promise<string> | undefined;
@@ -15,7 +15,6 @@ async function buildToday(): Promise<string> {
   return out;
 }
 
-// The installer refuses another build of the version that a device runs, and the newest release has today's.
 testWithRelease("the default build's installer upgrades a device that an earlier one set up", async (release) => {
   await using folder = await tempFolder();
   const [root, today, deno] = [`${folder.dir}/device`, await (built ??= buildToday()), Deno.execPath()];
@@ -25,4 +24,4 @@ testWithRelease("the default build's installer upgrades a device that an earlier
   await runProgram("sh", [`${today}/install.sh`, "--root", root, "--switch-agent"], { cwd: root });
   const { version } = JSON.parse(await Deno.readTextFile(`${today}/release.json`));
   assertEquals((await Deno.readLink(`${root}/usr/local/bin/fleet-agent`)).split("-v").at(-1), version);
-}, { only: OLDEST_RELEASES });
+}, { only: [FIRST_RELEASE, RELEASE_0_1_0, PREVIOUS_RELEASE] });

@@ -1,13 +1,13 @@
-/** An earlier agent takes over a device in the middle of a deployment's change. */
+/** The previous agent takes over a device in the middle of a deployment's change. */
 import { assertEquals } from "@std/assert";
 import { engineError } from "../../agent/podman/engine_error.ts";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { containerOf } from "../../testing/samples/workload_samples.ts";
-import { FIRST_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, resource, until } from "./mixed_fleet.ts";
 
 testWithRelease(
-  "the current agent restarts no container after an earlier agent has finished a switch",
+  "the current agent restarts no container after its agent has finished a switch",
   async (release) => {
     await using mixed = await MixedFleet.start({ devices: { "device-1": {} } });
     const [engine] = mixed.engines.values();
@@ -46,5 +46,4 @@ testWithRelease(
     await untilReported(mixed.fleet.bus, ["other 1 ready", "web 2 ready"], "device-1");
     assertEquals(engine.all.filter(({ name }) => name.startsWith("web.")), containers);
   },
-  { only: [FIRST_RELEASE] },
 );

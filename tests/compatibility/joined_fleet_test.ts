@@ -14,7 +14,7 @@ import { FAST_OPERATOR } from "../../testing/operator/fleet_operator.ts";
 import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";
 import { ScriptedWorkloads } from "../../testing/scripted/scripted_workloads.ts";
 import { JoinedFleet } from "./joined_fleet.ts";
-import { testWithRelease, THIRD_RELEASE } from "./kept_releases.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { until } from "./mixed_fleet.ts";
 import { JOINED_FLEETS, StoredRelease } from "./stored_release.ts";
 
@@ -208,4 +208,4 @@ testWithRelease("today's agent joins its control plane, and its agent gets a sec
   fleet.startAgent("till-2", release.programs["fleet-agent"].path);
   await finishSecretWave(fleet, scripted.ids, till);
   assertEquals(touched(till), ["db"]);
-}, { only: [THIRD_RELEASE] });
+});

@@ -1,4 +1,4 @@
-/** The operator of the earlier release beside today's agents and `fleetctl`, and the two operators after one another. */
+/** The operator of the previous release beside today's agents and `fleetctl`, and the two operators after one another. */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { keptScript } from "../../testing/builds/kept_script.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
@@ -10,7 +10,7 @@ import { ScriptedSystem } from "../../testing/scripted/scripted_system.ts";
 import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
-import { OLDEST_RELEASES, testWithRelease } from "./kept_releases.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, operatorLogin, resource, runWell, until } from "./mixed_fleet.ts";
 import { importTestSupport } from "./earlier_test_support.ts";
 
@@ -70,7 +70,7 @@ testWithRelease("today's devices work with the earlier operator, and operators f
   earlier.start();
   await mixed.place(3);
   assertEquals(await republishes(bus.core, BUCKETS.desiredState, ">"), true);
-  await until("the agent to hold no consumer, despite its earlier permissions", async () => {
+  await until("the agent to hold no consumer", async () => {
     const { consumers } = await bus.core.apiCall("$JS.API.CONSUMER.NAMES.KV_desired-state", null, "list consumers");
     return !JSON.stringify(consumers).includes("device-1_");
   });
@@ -78,7 +78,7 @@ testWithRelease("today's devices work with the earlier operator, and operators f
   await runWell(earlierFleetctl, ["delete", "deployment", "web"]);
   await until("its containers to go", () => mixed.engines.get("device-1")?.all.length === 0);
   assertEquals(await device.selectedVersion(), "2.0.0");
-}, { only: OLDEST_RELEASES });
+});
 
 testWithRelease("a run that one operator began is finished by the other", async (release) => {
   await using fleet = await startFleet(release, []);
@@ -126,4 +126,4 @@ testWithRelease("a run that one operator began is finished by the other", async 
     const { items } = JSON.parse(await runWell(program, ["task", "history", "-o", "json"]));
     assertEquals(items.map(({ name }: { name: string }) => name).sort(), ["first", "second"]);
   }
-}, { only: OLDEST_RELEASES });
+});

@@ -1,4 +1,4 @@
-/** The settings packages and the updater of 0.4.0, each together with today's. */
+/** Earlier settings packages and the previous updater, each together with today's. */
 import { assertEquals } from "@std/assert";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
@@ -7,10 +7,15 @@ import { type EarlierRelease, importFrom } from "../../testing/builds/earlier_re
 import { missingProgram } from "../../testing/find_program.ts";
 import { badPackages, TrialDevice } from "../integration/apt/trial_device.ts";
 import { GUARD, withWorkspace, type Workspace } from "../integration/apt/workspace.ts";
-import { EIGHTH_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { PREVIOUS_RELEASE, RELEASE_0_4_0, testWithRelease } from "./kept_releases.ts";
 
-function test(title: string, fn: (space: Workspace, release: EarlierRelease) => Promise<void>): void {
-  const options = { only: [EIGHTH_RELEASE], skip: missingProgram("dpkg") };
+/** A package stays in its repository and on its devices, so by default the first with a trial takes part too. */
+function test(
+  title: string,
+  fn: (space: Workspace, release: EarlierRelease) => Promise<void>,
+  only = [RELEASE_0_4_0, PREVIOUS_RELEASE],
+): void {
+  const options = { only, skip: missingProgram("dpkg") };
   testWithRelease(title, (release) => withWorkspace((space) => fn(space, release)), options);
 }
 
@@ -79,6 +84,7 @@ test(
       assertEquals([(await guard.read()).verdict, space.read(menu)], [verdict, text]);
     }
   },
+  [PREVIOUS_RELEASE],
 );
 
 test("its settings are the upper layer of a trial of packages, whose guard outlasts them", async (space, release) => {

@@ -1,4 +1,4 @@
-/** Today's programs work with what the fourth release was the first to store. `fixtures/README.md` describes it. */
+/** Today's programs work with what a preview of 0.2.0 was the first to store. `fixtures/README.md` describes it. */
 import { assertArrayIncludes, assertEquals, assertObjectMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { isTerminalRun } from "../../contracts/tasks/task_run.ts";
@@ -10,11 +10,11 @@ import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { succeeds } from "../../testing/fleetctl/run_command.ts";
 import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
-import { FOURTH_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { STABLE_VERSIONS_PREVIEW, testWithRelease } from "./kept_releases.ts";
 import { type Manifest, MixedFleet, operatorLogin, resource, until } from "./mixed_fleet.ts";
 import { StoredRelease } from "./stored_release.ts";
 
-const stored = new StoredRelease(nameOf(FOURTH_RELEASE));
+const stored = new StoredRelease(nameOf(STABLE_VERSIONS_PREVIEW));
 const entries = await stored.entries();
 
 Deno.test(`${stored.name}: today's operator and fleetctl take over`, async (t) => {
@@ -72,4 +72,4 @@ testWithRelease("an earlier agent takes today's agent, and a container of schema
   await mixed.release({ version: "1.2.0" });
   assertEquals(await mixed.ends("1.2.0"), ["complete"]);
   assertEquals([await mixed.versions(), engine?.all], [["1.2.0"], containers]);
-}, { only: [FOURTH_RELEASE] });
+}, { only: [STABLE_VERSIONS_PREVIEW] });

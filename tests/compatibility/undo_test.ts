@@ -1,11 +1,11 @@
-/** The `undo` of an earlier `fleetctl`, which knows only the history, against today's operator. */
-import { assertEquals, assertStringIncludes } from "@std/assert";
+/** The `undo` of the previous `fleetctl` against today's operator. */
+import { assertEquals } from "@std/assert";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
-import { testWithRelease, THIRD_RELEASE } from "./kept_releases.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, operatorLogin, resource, runWell, untilShown } from "./mixed_fleet.ts";
 
 testWithRelease(
-  "an earlier fleetctl goes back to the stable workload, or refuses and changes nothing",
+  "its fleetctl goes back to the workloads that either release has recorded",
   async (release) => {
     await using mixed = await MixedFleet.start({ devices: { "device-1": {} } });
     const earlier = await FleetctlProgram.create({
@@ -41,15 +41,8 @@ testWithRelease(
     await mixed.apply(web("bad", "localhost/missing:1"));
     await recorded(3, false);
 
-    // It can read only the workloads that it has recorded itself, and must not skip the second for the first.
-    for (const flags of [[], ["--to", "2"]]) {
-      const { code, err } = await undo(...flags);
-      assertStringIncludes(err, "the history lacks the spec of generation 2");
-      assertEquals([code, await present()], [4, "bad"]);
-    }
-    await applyEarlier(web("second"));
+    assertEquals([(await undo()).code, await present()], [0, "second"]);
     await recorded(4, true);
-    assertEquals([(await undo()).code, await present()], [0, "first"]);
+    assertEquals([(await undo("--to", "1")).code, await present()], [0, "first"]);
   },
-  { only: [THIRD_RELEASE] },
 );

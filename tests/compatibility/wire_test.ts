@@ -5,7 +5,7 @@ import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { decodeBytes } from "../../contracts/core/codec.ts";
 import { WIRE_SAMPLES, type WireSample } from "../../testing/samples/wire_samples.ts";
 import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
-import { testWithRelease } from "./kept_releases.ts";
+import { ALL_RELEASES, testWithRelease } from "./kept_releases.ts";
 import { importTestSupport } from "./earlier_test_support.ts";
 
 async function samplesOf(release: EarlierRelease): Promise<ReadonlyMap<string, WireSample>> {
@@ -32,9 +32,10 @@ testWithRelease(
       assertObjectMatch(await read(reader, release.source), await read(earlier, release.source), name);
     }
   },
+  { only: ALL_RELEASES },
 );
 
-testWithRelease("the earlier release reads every document that today's programs send", async (release) => {
+testWithRelease("it reads every document that today's programs send", async (release) => {
   const earlier = await samplesOf(release);
   for (const { name } of WIRE_SAMPLES) {
     const reader = earlier.get(name);

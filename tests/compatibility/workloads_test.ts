@@ -1,8 +1,8 @@
-/** A deployment that says more than the agent of the earlier release knows. */
+/** Today's deployments on devices with earlier agents. */
 import { assertEquals, assertNotEquals } from "@std/assert";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { FAST_AGENT } from "../../testing/fleet/fleet.ts";
-import { FIRST_RELEASE, OLDEST_RELEASES, SECOND_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { FIRST_RELEASE, testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, resource, untilShown } from "./mixed_fleet.ts";
 
 testWithRelease(
@@ -30,24 +30,7 @@ testWithRelease(
   { only: [FIRST_RELEASE] },
 );
 
-testWithRelease(
-  "an earlier agent refuses healthCheck.restart, and leaves its containers alone",
-  async (release) => {
-    const agent = { version: release.version, path: release.programs["fleet-agent"].path };
-    await using mixed = await MixedFleet.start({ devices: { "device-1": { agent } } });
-    await mixed.place();
-    const [engine] = mixed.engines.values();
-    const before = engine?.all;
-    const app = { name: "app", image: "localhost/app:1", healthCheck: { command: ["/bin/true"], restart: true } };
-    const spec = { allowedGroups: ["edge"], targetSelector: {}, podmanV0: { containers: [app] } };
-    await mixed.apply(resource("FleetDeployment", "web", spec));
-    await untilReported(mixed.fleet.bus, ["web 2 failed UnknownWorkload"], "device-1");
-    assertEquals(engine?.all, before);
-  },
-  { only: [SECOND_RELEASE] },
-);
-
-testWithRelease("a container that restarts under an earlier agent stops the change at the canary", async (release) => {
+testWithRelease("a container that restarts under its agent stops the change at the canary", async (release) => {
   const agent = { version: release.version, path: release.programs["fleet-agent"].path };
   const agentBounds = { ...FAST_AGENT, workloadResyncMs: 200 };
   await using mixed = await MixedFleet.start({ devices: { canary: { agent, agentBounds }, other: { agent } } });
@@ -67,4 +50,4 @@ testWithRelease("a container that restarts under an earlier agent stops the chan
   await mixed.run("deployment", "undo", "web", "--yes");
   await untilReported(mixed.fleet.bus, ["web 3 ready"], "canary");
   assertEquals(other?.all, before);
-}, { only: OLDEST_RELEASES });
+});

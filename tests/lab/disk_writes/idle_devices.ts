@@ -8,7 +8,7 @@ import { assert, assertEquals } from "@std/assert";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
-import { EIGHTH_RELEASE } from "../../compatibility/kept_releases.ts";
+import { RELEASE_0_4_0 } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { LabDevice } from "../lab_device.ts";
 import { DEVICE_ID, LabFleet, type LabFleetOptions } from "../lab_fleet.ts";
@@ -74,7 +74,7 @@ function withAgent(command: string[], release: Pick<LabFleetOptions, "commit"> =
 export const SETUPS: readonly Setup[] = [
   { title: "Harmony Fleet", hasContainers: true, start: withAgent(SERVER) },
   { title: "the same, with servers that log each check", hasContainers: true, start: withAgent(LOGGING_SERVER) },
-  { title: "Harmony Fleet 0.4.0", hasContainers: true, start: withAgent(SERVER, { commit: EIGHTH_RELEASE }) },
+  { title: "Harmony Fleet 0.4.0", hasContainers: true, start: withAgent(SERVER, { commit: RELEASE_0_4_0 }) },
   { title: "plain rootless Podman", hasContainers: true, start: startPlainPodman },
   { title: "Debian alone, without containers", hasContainers: false, start: startBare },
 ];

@@ -13,7 +13,7 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { EIGHTH_RELEASE, SECOND_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
+import { RELEASE_0_1_0, RELEASE_0_4_0 } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
@@ -36,10 +36,9 @@ interface EarlierFleet {
 }
 
 const EARLIER_FLEETS: readonly EarlierFleet[] = [
-  { name: "password", login: "password", commit: SECOND_RELEASE },
-  { name: "zitadel", login: "zitadel", commit: SECOND_RELEASE },
-  { name: "token", login: "token", commit: THIRD_RELEASE },
-  { name: "latest", login: "token", commit: EIGHTH_RELEASE, goesBack: true },
+  { name: "password", login: "password", commit: RELEASE_0_1_0 },
+  { name: "zitadel", login: "zitadel", commit: RELEASE_0_1_0 },
+  { name: "latest", login: "token", commit: RELEASE_0_4_0, goesBack: true },
 ];
 
 const HOST = "nats.example.com";

@@ -6,7 +6,7 @@
  */
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
-import { EIGHTH_RELEASE } from "../../compatibility/kept_releases.ts";
+import { RELEASE_0_4_0 } from "../../compatibility/kept_releases.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { CheckedContainer } from "../checked_container.ts";
 import { countWrites } from "../disk_writes/write_counter.ts";
@@ -16,7 +16,7 @@ import { withPackages } from "../package_lab.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
-const OPTIONS = { ...WORKLOAD_OPTIONS, commit: EIGHTH_RELEASE };
+const OPTIONS = { ...WORKLOAD_OPTIONS, commit: RELEASE_0_4_0 };
 const TODAY = { version: "1.1.0", form: "script" } as const;
 const SCRIPT = "/usr/lib/harmony-fleet/health-check.sh";
 const RUNTIME = "/run/user/$(id -u fleet-agent)";

@@ -8,7 +8,7 @@ import { assertEquals, assertLess } from "@std/assert";
 import { pushDeltas } from "../../../testing/fleetctl/push_deltas.ts";
 import { evolvingLayers } from "../../../testing/samples/layer_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { SIXTH_RELEASE } from "../../compatibility/kept_releases.ts";
+import { RELEASE_0_2_0 } from "../../compatibility/kept_releases.ts";
 import { LabFleet } from "../lab_fleet.ts";
 import { type Fleetctl, withOperator } from "../lab_operator.ts";
 import { askPodman, trustRegistry } from "../lab_podman.ts";
@@ -90,7 +90,7 @@ async function skipOneVersion(lab: LabFleet, stack: RealStack, fleetctl: Fleetct
   const second = await runningImage(lab);
   assertLess(await bytesToRelease(stack, fleetctl, "4"), 2 * CHANGE_BYTES + OVERHEAD_BYTES);
 
-  const older = { version: "1.0.1", form: "script", commit: SIXTH_RELEASE } as const;
+  const older = { version: "1.0.1", form: "script", commit: RELEASE_0_2_0 } as const;
   await lab.makeRelease(older);
   const { code, stderr } = await lab.installAgain("--switch-agent", older);
   assertEquals(code, 0, stderr);
@@ -125,7 +125,7 @@ export const IMAGE_DELTAS: Scenario = {
       });
       assertEquals(await runningImage(other), expected);
     };
-    await onAnotherDevice({ commit: SIXTH_RELEASE }, async (_, fleetctl) => {
+    await onAnotherDevice({ commit: RELEASE_0_2_0 }, async (_, fleetctl) => {
       note("plain_update_kib", Math.round(await bytesToRelease(stack, fleetctl, "4") / KIB));
     });
     await onAnotherDevice({}, (other, fleetctl) => skipOneVersion(other, stack, fleetctl));

@@ -16,7 +16,7 @@ import {
   findShippedServer,
   natsServerVersion,
 } from "../../../testing/servers/nats/find_nats_server.ts";
-import { SEVENTH_RELEASE } from "../../compatibility/kept_releases.ts";
+import { RELEASE_0_3_0 } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { follow, GuideSteps, HOST, readPage } from "../guides.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
@@ -56,7 +56,7 @@ function fleetctlOn(server: Device): Fleetctl {
 
 async function installEarlier(lab: LabFleet, oldServer: string, machines: AsyncDisposableStack): Promise<Site> {
   const [earlier, release] = [`${lab.fleet.directory}/earlier`, `${lab.fleet.directory}/release`];
-  await buildRelease(earlier, (await buildEarlier(SEVENTH_RELEASE)).source);
+  await buildRelease(earlier, (await buildEarlier(RELEASE_0_3_0)).source);
   await buildRelease(release);
   const binds = { "/root/earlier": earlier, "/root/release": release, "/usr/local/bin/nats-server": oldServer };
   const boot = async (options: Partial<ContainerOptions>) => {

@@ -9,7 +9,7 @@ import type { WorkloadContainer } from "../../../contracts/containers/podman_wor
 import { shellQuote } from "../../../testing/run_program.ts";
 import { containerOf } from "../../../testing/samples/workload_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { SIXTH_RELEASE } from "../../compatibility/kept_releases.ts";
+import { RELEASE_0_2_0 } from "../../compatibility/kept_releases.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
@@ -153,7 +153,7 @@ export const NEXT_DEBIAN: Scenario = {
   title:
     "without a login, a device of 0.2.0 gets a low port and exec, and moves to Debian 13 with the real stack's data",
   system: "debian-12",
-  options: { commit: SIXTH_RELEASE, setupOptions: "--podman", startTimeoutSec: 90 },
+  options: { commit: RELEASE_0_2_0, setupOptions: "--podman", startTimeoutSec: 90 },
   tools: [...REPOSITORY_TOOLS, ...STACK_TOOLS, "apt-get", "apt-ftparchive", "git"],
   run: (lab) =>
     withSubscription(lab, {}, async (packages) => {

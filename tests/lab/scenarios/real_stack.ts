@@ -6,7 +6,7 @@
 import { assert, assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
 import { reportedDeployments } from "../../../testing/agent/reported_deployments.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { SIXTH_RELEASE } from "../../compatibility/kept_releases.ts";
+import { RELEASE_0_2_0 } from "../../compatibility/kept_releases.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
@@ -152,7 +152,7 @@ export const REAL_STACK: Scenario = {
   name: "real-stack",
   title: "nginx, an API, PostgreSQL and Mosquitto serve a client after releases, upgrades, a crash and a power cut",
   // The container loop keeps its default timings, because the outages depend on them.
-  options: { commit: SIXTH_RELEASE, setupOptions: "--podman", updaterBounds: FAST_APT },
+  options: { commit: RELEASE_0_2_0, setupOptions: "--podman", updaterBounds: FAST_APT },
   tools: ["git", ...STACK_TOOLS, ...REPOSITORY_TOOLS],
   async run(lab, note) {
     const { device } = lab;

@@ -9,7 +9,7 @@ import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { SIXTH_RELEASE } from "../../compatibility/kept_releases.ts";
+import { RELEASE_0_2_0 } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { AGENT, DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { askPodman, importAppImage } from "../lab_podman.ts";
@@ -88,7 +88,7 @@ async function hostnames(device: Device): Promise<string[]> {
 export const STABLE_ADDRESSES: Scenario = {
   name: "stable-addresses",
   title: "a proxy reaches old and new containers under their host names after a release, a crash and reboots",
-  options: { ...WORKLOAD_OPTIONS, commit: SIXTH_RELEASE },
+  options: { ...WORKLOAD_OPTIONS, commit: RELEASE_0_2_0 },
   tools: ["git"],
   async run(lab) {
     const { device } = lab;
