@@ -60,21 +60,5 @@ export * from "./lib/public/digest.ts";
 export * from "./lib/public/durable.ts";
 export * from "./lib/public/journal.ts";
 export * from "./lib/public/systemd.ts";
-export {
-  backoffMs,
-  type BackoffOptions,
-  type Clock,
-  type DeadlineOptions,
-  systemClock,
-  withDeadline,
-} from "./lib/deadline.ts";
-export {
-  createLogger,
-  LOG_LEVELS,
-  type LogFields,
-  type Logger,
-  type LoggerOptions,
-  type LogLevel,
-  silentLogger,
-} from "./lib/log.ts";
+export type { Clock } from "./lib/deadline.ts";
 export { exchange, type ExchangeOptions } from "./lib/unix_exchange.ts";

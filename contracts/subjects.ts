@@ -56,7 +56,7 @@ export const API_PREFIX = "$JS.API";
 export const DEVICE_API_PREFIX = "$JS.fleet.API";
 
 /** Prefix of all delivery subjects of device consumers, which the devices' account imports. */
-export const DELIVERY_PREFIX = "fleet.deliver";
+const DELIVERY_PREFIX = "fleet.deliver";
 
 /** The user that may read every bucket and write none, as `fleetctl nats init` creates it. */
 export const READ_ONLY_USER = "dashboard@fleet";
@@ -233,7 +233,7 @@ function deviceServices(device: string): string[] {
 
 /**
  * The permissions of one device. The agent binds buckets without asking for stream info, reads single keys by direct
- * get, lists with push consumers that deliver to its own subjects, and learns of changes on {@link noticeSubject}.
+ * get, lists with push consumers that deliver to its own subjects, and learns of changes from notices.
  *
  * * A consumer is created by the one subject form that ends in its filter; the server refuses a request whose body has
  *   another filter. The forms without it, which could read every device's keys, are not in the list.

@@ -22,7 +22,7 @@ function canonicalError(trail: Trail, problem: string): FleetError {
  * The canonical text of a JSON value (RFC 8785): members sorted by the UTF-16 code units of their names, numbers and
  * strings as ECMAScript writes them, no white space. `-0` is written as `0`.
  *
- * @param value What `JSON.parse` can return, nested at most {@link JSON_DEPTH_MAX} levels
+ * @param value What `JSON.parse` can return, nested at most 32 levels
  * @throws {FleetError} `E_CANONICAL` with the field, for a number that is not finite, a lone surrogate, `undefined` (as
  * a member too), any other value that JSON cannot represent, or nesting (cycles included) past the bound
  *

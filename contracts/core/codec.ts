@@ -10,7 +10,7 @@
 import { defined } from "./defined.ts";
 import { FleetError } from "./errors.ts";
 import { JSON_DEPTH_MAX } from "./limits.ts";
-import { type Schema, schemaOf, setSchema, withSchema } from "./schema.ts";
+import { type Schema, schemaOf, withSchema } from "./schema.ts";
 
 /** Turns a parsed JSON value into a `T`, or throws `E_DECODE` with the path of the field. */
 export type Decoder<T> = (value: unknown, path: string) => T;
@@ -146,11 +146,10 @@ export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): Dec
 }
 
 /** Decodes a boolean. */
-export const flag: Decoder<boolean> = (value: unknown, path: string): boolean => {
+export const flag: Decoder<boolean> = withSchema({ type: "boolean" }, (value: unknown, path: string): boolean => {
   if (typeof value !== "boolean") throw decodeError(path, `must be true or false, not ${typeName(value)}`);
   return value;
-};
-setSchema(flag, { type: "boolean" });
+});
 
 /**
  * Decodes one of a closed list of strings or numbers.
@@ -320,7 +319,7 @@ const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 export interface ParseBounds {
   /** Maximum size in UTF-8 bytes. */
   readonly maxBytes: number;
-  /** Maximum nesting of lists and objects. Default {@link JSON_DEPTH_MAX}. */
+  /** Maximum nesting of lists and objects. Default 32. */
   readonly maxDepth?: number;
 }
 

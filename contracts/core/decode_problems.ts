@@ -15,7 +15,7 @@ import { type FleetError, isFleetError } from "./errors.ts";
  * @param path Dotted path of the value. Defaults to the document itself
  * @example
  * ```ts
- * import { decodeProblems, integer, object } from "@nationtech/harmony-fleet/contracts";
+ * import { integer, object } from "@nationtech/harmony-fleet/contracts";
  * import { assertEquals } from "@std/assert";
  *
  * const decoder = object({ port: integer(1, 65_535), retries: integer(0) });

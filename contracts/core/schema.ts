@@ -70,14 +70,6 @@ export function withSchema<D extends AnyDecoder>(keywords: Schema, decoder: D): 
   return Object.assign(decoder.bind(undefined), decoder, { [SCHEMA]: { ...schemaOf(decoder), ...keywords } });
 }
 
-/**
- * Sets a decoder's schema without copying the decoder. Use it for one that `mod.ts` must keep exporting as a declared
- * function.
- */
-export function setSchema(decoder: AnyDecoder, schema: Schema): void {
-  Object.assign(decoder, { [SCHEMA]: schema });
-}
-
 /** Documents a field for users, in whole sentences. Every field of a resource or a configuration needs it. */
 export function described<D extends AnyDecoder>(description: string, decoder: D, keywords: Schema = {}): D {
   return withSchema({ description, ...keywords }, decoder);

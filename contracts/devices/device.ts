@@ -226,7 +226,7 @@ export type DeviceInfo = {
 };
 
 /** Decodes which upgrade or task a device is putting off, why, and since when. */
-export const deferredIntent: Decoder<DeferredIntent> = object({ attemptId: uuid, reason, since: instant });
+const deferredIntent: Decoder<DeferredIntent> = object({ attemptId: uuid, reason, since: instant });
 /** An upgrade or task that a device has been told to start, but is putting off. */
 export type DeferredIntent = {
   /** The id of the attempt or task. */
@@ -334,7 +334,7 @@ export type MeteringOrder = {
 };
 
 /** Newest schema version of {@link deviceGroups}. */
-export const DEVICE_GROUPS_SCHEMA = 1;
+const DEVICE_GROUPS_SCHEMA = 1;
 
 /** Decodes a device's entry in `device-groups`, written by an identity system or an administrator. */
 export const deviceGroups: Decoder<DeviceGroups> = object({

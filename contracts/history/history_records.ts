@@ -255,11 +255,6 @@ export function rolloutHistoryKey(
   return `${keyPrefix(type, name)}.${uid}.${generation}`;
 }
 
-/** The key of a release's change in `task-history`. */
-export function releaseChangeKey(record: ReleaseChangeRecord): string {
-  return changeKey(record, "change");
-}
-
 /** The key of a change in `task-history`. */
 export function changeKey(record: ChangeRecord<unknown>, type: "change" | "deployment-change"): string {
   const { generation, name, spec, tooLarge, uid } = record;

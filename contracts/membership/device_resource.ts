@@ -96,7 +96,7 @@ export const LIVENESS = ["Online", "Stale", "Lost", "Unknown"] as const;
 export type Liveness = (typeof LIVENESS)[number];
 
 /** Decodes a device's current upgrade. */
-export const deviceUpgrade: Decoder<DeviceUpgrade> = object({
+const deviceUpgrade: Decoder<DeviceUpgrade> = object({
   attemptId: described("Identifies the attempt in the device's logs.", optional(uuid)),
   releaseName: described("The release that started it.", optional(resourceName)),
   releaseIdentity: described("The digest of the release's version, artifact and revision.", optional(sha256Hex)),
@@ -129,7 +129,7 @@ export type DeviceUpgrade = {
 };
 
 /** Decodes an earlier failure of a device. */
-export const earlierFailure: Decoder<EarlierFailure> = object({
+const earlierFailure: Decoder<EarlierFailure> = object({
   targetVersion: described("The version that failed.", version),
   artifactSha256: described("The digest of its binary.", sha256Hex),
   releaseName: described("The release that started the attempt.", optional(resourceName)),

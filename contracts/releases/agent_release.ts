@@ -55,7 +55,7 @@ const artifactList = withRules(list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1), 
 });
 
 /** Decodes a release's spec as written, without defaults or cross-field checks. */
-export const releaseSpecShape: Decoder<ReleaseSpecShape> = object({
+const releaseSpecShape: Decoder<ReleaseSpecShape> = object({
   version: described("The agent version that the artifacts contain.", version),
   artifacts: described("The agent binaries. 'fleetctl artifact inspect URL' prints these entries.", artifactList),
   revision: described("Raise it to start the rollout over, so that failed devices try again.", optional(integer(1)), {
@@ -216,7 +216,6 @@ export function candidateIdentity({ version, revision, sha256 }: CandidateIdenti
  * @param form Build type that the device reports; `source` matches nothing
  * @example
  * ```ts
- * import { matchArtifact } from "@nationtech/harmony-fleet/contracts";
  * import { assertEquals } from "@std/assert";
  *
  * const url = "https://artifacts.example/fleet-agent-v1.4.0";

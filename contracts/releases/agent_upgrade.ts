@@ -91,7 +91,7 @@ export const artifactUrl: Decoder<string> = withRules(urlText, {
 });
 
 /** Decodes the artifact of an upgrade attempt. */
-export const attemptArtifact: Decoder<AttemptArtifact> = object({
+const attemptArtifact: Decoder<AttemptArtifact> = object({
   url: artifactUrl,
   maxBytes: integer(1, ARTIFACT_MAX_BYTES),
   sha256: sha256Hex,
@@ -194,7 +194,7 @@ export type PhaseTransition = {
 const postMortemLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });
 
 /** Decodes the members of a post-mortem, without the overall size limit. */
-export const postMortemShape: Decoder<PostMortem> = object({
+const postMortemShape: Decoder<PostMortem> = object({
   stage: oneOfOr(["probe", "start"], "start"),
   result: shortText,
   exitCode: optional(integer(0, 255)),
@@ -239,7 +239,7 @@ export type PostMortem = {
 export const postMortem: Decoder<PostMortem> = boundedJson(postMortemShape, POST_MORTEM_MAX_BYTES);
 
 /** Decodes the members of an agent upgrade's status, without cross-field checks. */
-export const agentUpgradeStatusShape: Decoder<AgentUpgradeStatus> = object({
+const agentUpgradeStatusShape: Decoder<AgentUpgradeStatus> = object({
   schema: integer(1),
   attemptId: optional(uuid),
   rejectedRevision: optional(integer(1)),
@@ -322,7 +322,7 @@ export const agentUpgradeStatus: Decoder<AgentUpgradeStatus> = refined(agentUpgr
 export const CHECK_RESULTS = ["ok", "failed", "skipped"] as const;
 
 /** Decodes one self-test check. */
-export const selfTestCheck: Decoder<SelfTestCheck> = object({
+const selfTestCheck: Decoder<SelfTestCheck> = object({
   name: shortText,
   result: oneOfOr(CHECK_RESULTS, "skipped"),
   reason: optional(detail),

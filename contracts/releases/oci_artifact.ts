@@ -26,7 +26,7 @@ export const OCI_VERSION_ANNOTATION = "org.opencontainers.image.version";
 /** Annotation with the architecture, as the fleet names it. */
 export const OCI_ARCH_ANNOTATION = "fleet.nationtech.io/arch";
 /** Annotation with the build type. */
-export const OCI_FORM_ANNOTATION = "fleet.nationtech.io/form";
+const OCI_FORM_ANNOTATION = "fleet.nationtech.io/form";
 
 /** Architectures as OCI names them. */
 export const OCI_ARCHITECTURES: Readonly<Record<Architecture, string>> = { x86_64: "amd64", aarch64: "arm64" };
@@ -80,7 +80,7 @@ const annotations = optional(object({
 }));
 
 /** Decodes the members of an image manifest. */
-export const ociManifestShape: Decoder<OciManifest> = object({
+const ociManifestShape: Decoder<OciManifest> = object({
   schemaVersion: integer(2, 2),
   artifactType: optional(mediaType),
   config: object({ mediaType }),

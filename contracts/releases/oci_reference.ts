@@ -53,7 +53,6 @@ export function isOciDigest(text: string): boolean {
  *
  * @example
  * ```ts
- * import { parseOciReference } from "@nationtech/harmony-fleet/contracts";
  * import { assertEquals } from "@std/assert";
  *
  * assertEquals(parseOciReference("oci://registry.example:5000/fleet/agent:1.4.0"), {

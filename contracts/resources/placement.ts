@@ -61,7 +61,7 @@ const describedGroups = withRules(
 /** Decodes `allowedGroups`, which requires at least one group. */
 export const allowedGroups: Decoder<string[]> = (value: unknown, path: string): string[] =>
   describedGroups(value, path);
-// Copy the decoder's schema and structure. `decodeProblems` needs the structure to report every invalid group.
+// Copy the decoder's schema and structure. `knownProblems` needs the structure to report every invalid group.
 Object.assign(allowedGroups, describedGroups);
 
 /** The fields that say which devices a release, deployment or task run targets. */

@@ -6,20 +6,9 @@
  *
  * @module
  */
-import {
-  type Decoded,
-  decodeError,
-  type Decoder,
-  flag,
-  integer,
-  list,
-  object,
-  oneOf,
-  optional,
-  refined,
-} from "../core/codec.ts";
+import { decodeError, type Decoder, flag, integer, list, object, oneOf, optional, refined } from "../core/codec.ts";
 import { detail, deviceId, instant, reason, resourceName, sha256Hex, shortText, uuid } from "../core/formats.ts";
-import { failureReasons, progressCurve } from "../history/history_records.ts";
+import { type FailureReason, failureReasons, progressCurve, type ProgressPoint } from "../history/history_records.ts";
 import {
   FLEET_SIZE_MAX,
   TASK_DEADLINE_MAX_S,
@@ -28,7 +17,7 @@ import {
   TASK_PLAN_CHUNK_DEVICES_MAX,
   TASK_PLAN_CHUNKS_MAX,
 } from "../core/limits.ts";
-import { allowedGroups, targetSelector } from "../resources/placement.ts";
+import { allowedGroups, type TargetSelector, targetSelector } from "../resources/placement.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "../resources/resource.ts";
 import { described, withRules } from "../core/schema.ts";
 
@@ -47,14 +36,9 @@ export const TASK_RUN_IMMUTABLE = {
 } as const;
 
 /**
- * Decodes the `systemUpgradeV1` of a spec, which must be an empty object. The apt and dpkg policy is compiled into the
+ * Decodes the `systemUpgradeV1` or `rebootV1` of a spec, which must be an empty object. The policy is compiled into the
  * updater, so an option here would appear to be accepted but have no effect.
  */
-export const emptyPolicy: Decoder<Readonly<Record<never, never>>> = (
-  value: unknown,
-  path: string,
-): Readonly<Record<never, never>> => requireNoMembers(value, path, "systemUpgradeV1");
-
 function requireNoMembers(value: unknown, path: string, workload: string): Readonly<Record<never, never>> {
   object({})(value, path);
   const [name] = Object.keys(value as object);
@@ -79,7 +63,7 @@ const specShape = object({
   ),
   systemUpgradeV1: described(
     "Upgrades all apt packages, and reboots if needed. Always {}: the policy is built into the updater.",
-    optional(emptyPolicy),
+    optional((value, path) => requireNoMembers(value, path, "systemUpgradeV1")),
     EMPTY,
   ),
   rebootV1: described(
@@ -89,16 +73,27 @@ const specShape = object({
   ),
 });
 
-/** Decodes the spec of a run. It ignores unknown fields; `validateManifest` finds typos. */
-export const taskRunSpec = withRules(
+/**
+ * Decodes the spec of a system upgrade or a reboot. It ignores unknown fields; `validateManifest` finds typos.
+ *
+ * Pass the `spec` of a `TaskRun`, not the whole resource. The NATS store keeps that resource in the bucket
+ * `fleet-resources`, under `taskrun.<name>`.
+ */
+export const taskRunSpec: Decoder<TaskRunSpec> = withRules(
   refined(specShape, (spec, path) => {
     if ((spec.systemUpgradeV1 === undefined) === (spec.rebootV1 === undefined)) throw decodeError(path, ONE_WORKLOAD);
     return spec;
   }),
   { rule: "has(self.systemUpgradeV1) != has(self.rebootV1)", message: ONE_WORKLOAD },
 );
-/** The spec of a task run, which is either a system upgrade or a reboot. */
-export type TaskRunSpec = Decoded<typeof taskRunSpec>;
+/** The spec of a task run. It has exactly one of `systemUpgradeV1` and `rebootV1`. */
+export type TaskRunSpec = {
+  readonly allowedGroups: string[];
+  readonly targetSelector: TargetSelector;
+  readonly deadlineSeconds: number;
+  readonly systemUpgradeV1?: Readonly<Record<never, never>>;
+  readonly rebootV1?: Readonly<Record<never, never>>;
+};
 
 /** Phases of a run. */
 export const TASK_RUN_PHASES = ["Planning", "Running", "Complete", "Failed"] as const;
@@ -244,7 +239,7 @@ export function baselineKey(runId: string, nonce: string, index: number): string
 }
 
 /** Decodes the members of the manifest of a task run's plan, without cross-field checks. */
-export const taskPlanManifestShape = object({
+const taskPlanManifestShape: Decoder<TaskPlanManifest> = object({
   schema: integer(1),
   runId: uuid,
   name: resourceName,
@@ -260,10 +255,39 @@ export const taskPlanManifestShape = object({
   createdAt: instant,
   expiresAt: instant,
 });
-/** The manifest of a plan. `library_tasks.ts` explains its members. */
-export type TaskPlanManifest = Decoded<typeof taskPlanManifestShape>;
+/** The manifest of a task run's plan: a summary of the plan, with the digests of the chunks that list its devices. */
+export type TaskPlanManifest = {
+  readonly schema: number;
+  /** UID of the run. */
+  readonly runId: string;
+  /** The run's name, spec and creation time, copied for its history record in case it is deleted. */
+  readonly name: string;
+  readonly spec: TaskRunSpec;
+  readonly runCreatedAt: string;
+  /** Identifies this plan's chunks. Chunks from other attempts to plan the same run are ignored, and expire. */
+  readonly nonce: string;
+  readonly operation: string;
+  /** How many devices the plan has, canaries included. */
+  readonly targets: number;
+  readonly canaries: number;
+  /** How many matching devices were left out. */
+  readonly incapable: number;
+  /** SHA-256 over the bytes of each chunk, in order. */
+  readonly chunks: string[];
+  /** How many documents list the deployments that were healthy on the canaries. Absent if there are none. */
+  readonly baselineParts?: number;
+  /** When the plan was made, by the broker's clock. */
+  readonly createdAt: string;
+  /** The run's creation time plus its deadline, copied into every device's attempt. */
+  readonly expiresAt: string;
+};
 
-/** Decodes the manifest of a plan. */
+/**
+ * Decodes the manifest of the plan of a system upgrade or a reboot.
+ *
+ * The manifest is in the bucket `task-plan`, under the task's `metadata.uid`. Keys with a dot hold other documents,
+ * such as the plan's chunks, which {@link taskPlanChunk} decodes.
+ */
 export const taskPlanManifest: Decoder<TaskPlanManifest> = refined(taskPlanManifestShape, (manifest, path) => {
   if (manifest.canaries > manifest.targets) {
     const at = path === "" ? "canaries" : `${path}.canaries`;
@@ -328,8 +352,11 @@ export const TASK_HISTORY_REASONS = [...TASK_RUN_REASONS, "Deleted"] as const;
 /**
  * Decodes the history record of a task run that has ended or was deleted. The operator writes the record before it
  * withdraws the task from any device.
+ *
+ * The record is in the bucket `task-history`, under the task's `metadata.uid`. That bucket also holds many other
+ * documents, so skip every key that is not a UUID.
  */
-export const taskHistoryRecord = object({
+export const taskHistoryRecord: Decoder<TaskHistoryRecord> = object({
   schema: integer(1),
   runId: uuid,
   name: resourceName,
@@ -353,4 +380,33 @@ export const taskHistoryRecord = object({
   progress: optional(progressCurve),
 });
 /** The history record of a run. */
-export type TaskHistoryRecord = Decoded<typeof taskHistoryRecord>;
+export type TaskHistoryRecord = {
+  readonly schema: number;
+  readonly runId: string;
+  readonly name: string;
+  readonly spec: TaskRunSpec;
+  /** The phase in which it ended, or was deleted. */
+  readonly phase: TaskRunPhase;
+  readonly reason: (typeof TASK_HISTORY_REASONS)[number];
+  readonly targets: number;
+  readonly canaries: number;
+  readonly released: number;
+  readonly succeeded: number;
+  readonly failed: number;
+  readonly incapable: number;
+  /** Results that arrived after the run ended, and did not affect its outcome. */
+  readonly lateSucceeded: number;
+  readonly lateFailed: number;
+  readonly createdAt: string;
+  readonly startedAt?: string;
+  readonly expiresAt: string;
+  /** When it ended, or was found deleted. */
+  readonly completedAt: string;
+  readonly lastError?: string;
+  /**
+   * The failures by reason. This field and `progress` are absent for a run without a plan, and in the records of older
+   * operators.
+   */
+  readonly reasons?: FailureReason[];
+  readonly progress?: ProgressPoint[];
+};

@@ -11,7 +11,6 @@ import {
   TASK_PLAN_CHUNKS_MAX,
 } from "../core/limits.ts";
 import {
-  emptyPolicy,
   isTerminalRun,
   LEFT_OUT_REASONS,
   TASK_RUN_PHASES,
@@ -72,8 +71,6 @@ pure("a task run has exactly one workload, and a reboot takes no arguments", () 
 });
 
 pure("a task run's systemUpgradeV1 must be empty, wherever it is read", () => {
-  assertEquals(emptyPolicy({}, "systemUpgradeV1"), {});
-  assertRejected(emptyPolicy, { packages: ["vim"] }, "packages");
   const named = { ...taskRun.spec, systemUpgradeV1: { reboot: false } };
   assertRejected(taskRunSpec, named, "systemUpgradeV1.reboot");
   assertRejected(taskRunSpec, { ...taskRun.spec, systemUpgradeV1: { "a\nb": 1 } }, "systemUpgradeV1");

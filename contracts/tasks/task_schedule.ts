@@ -3,24 +3,13 @@
  *
  * @module
  */
-import {
-  type Decoded,
-  decodeError,
-  type Decoder,
-  flag,
-  integer,
-  object,
-  oneOf,
-  optional,
-  refined,
-  text,
-} from "../core/codec.ts";
+import { decodeError, type Decoder, flag, integer, object, oneOf, optional, refined, text } from "../core/codec.ts";
 import { detail, deviceId, instant, reason, resourceName, shortText } from "../core/formats.ts";
 import { CRON_MAX_CHARS } from "../core/limits.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "../resources/resource.ts";
 import { described, withRules } from "../core/schema.ts";
 import { writtenTime } from "../resources/spec_fields.ts";
-import { TASK_RUN_PHASES, taskRunSpec } from "./task_run.ts";
+import { TASK_RUN_PHASES, type TaskRunSpec, taskRunSpec } from "./task_run.ts";
 import { weekdayAs, WEEKDAYS, withShortWeekdays } from "../core/weekdays.ts";
 
 /** The label on a run that holds the UID of the schedule that created it. */
@@ -101,8 +90,13 @@ export type Recurrence = {
   readonly cron?: string;
 };
 
-/** Decodes the spec of a schedule. It ignores unknown fields; `validateManifest` finds typos. */
-export const taskScheduleSpec = object({
+/**
+ * Decodes the spec of a schedule of system upgrades or reboots. It ignores unknown fields; `validateManifest` finds typos.
+ *
+ * Pass the `spec` of a `TaskSchedule`, not the whole resource. The NATS store keeps that resource in the bucket
+ * `fleet-resources`, under `taskschedule.<name>`.
+ */
+export const taskScheduleSpec: Decoder<TaskScheduleSpec> = object({
   schedule: described("When it fires, in UTC.", recurrence, {
     "x-kubernetes-map-type": "atomic",
   }),
@@ -115,7 +109,13 @@ export const taskScheduleSpec = object({
   ),
 });
 /** The spec of a schedule. */
-export type TaskScheduleSpec = Decoded<typeof taskScheduleSpec>;
+export type TaskScheduleSpec = {
+  readonly schedule: Recurrence;
+  readonly template: TaskRunSpec;
+  readonly suspend?: boolean;
+  readonly runRequestedAt?: string;
+  readonly acknowledgedTask?: string;
+};
 
 /** Why a schedule created no run although one was due or requested. */
 export const SKIP_REASONS = ["RunActive", "Suspended", "TooLate"] as const;

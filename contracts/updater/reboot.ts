@@ -54,6 +54,15 @@ export const taskAttempt: Decoder<TaskAttempt> = (value, path) =>
   isReboot(value) ? rebootAttempt(value, path) : systemUpgradeAttempt(value, path);
 
 /**
+ * Decodes a task's order to one device. A reboot has the `operation` `RebootV1`, and its `bootId` names the boot that it
+ * ends. `systemUpgradeStatus` decodes the device's answer to both kinds of order.
+ *
+ * The order is in the bucket `system-upgrade-intent`, under `<device>.<runId>`, where `runId` is the task's
+ * `metadata.uid`. Skip the keys `<device>.metered`, which hold a `MeteringOrder`.
+ */
+export const anyTaskAttempt: Decoder<SystemUpgradeAttempt & { readonly bootId?: string }> = taskAttempt;
+
+/**
  * Decodes the agent's request to the updater for a reboot. It has no times, because the agent checks those by the
  * broker's clock.
  */

@@ -41,7 +41,7 @@ export const SYSTEM_UPGRADE_SCHEMA = 1;
 export const APT_FULL_UPGRADE_V1 = "AptFullUpgradeV1";
 
 /** Decodes the members of a system upgrade attempt, without cross-field checks. */
-export const systemUpgradeAttemptShape: Decoder<SystemUpgradeAttempt> = object({
+const systemUpgradeAttemptShape: Decoder<SystemUpgradeAttempt> = object({
   schema: integer(1),
   attemptId: uuid,
   runId: uuid,
@@ -275,7 +275,7 @@ export type SystemUpgradeSummary = {
 
 const outputLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });
 /** Decodes a failed command's report, without the overall size limit. */
-export const commandReportShape: Decoder<CommandReport> = object({
+const commandReportShape: Decoder<CommandReport> = object({
   command: text({ what: "a command", maxChars: COMMAND_NAME_MAX_CHARS }),
   exitCode: optional(integer(0, 255)),
   signal: optional(shortText),
@@ -319,7 +319,7 @@ export type SystemUpgradeTransition = {
 };
 
 /** Decodes the agent's record of the first heartbeat that the broker acknowledged after a successful upgrade. */
-export const firstHeartbeat: Decoder<FirstHeartbeat> = object({
+const firstHeartbeat: Decoder<FirstHeartbeat> = object({
   sequence: integer(1),
   bootId: shortText,
   at: instant,

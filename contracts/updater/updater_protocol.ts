@@ -193,7 +193,7 @@ function checkSchema(schema: number, newest: number): void {
 }
 
 /** Decodes the part of the journal that a starting agent needs. */
-export const transactionView: Decoder<TransactionView> = object({
+const transactionView: Decoder<TransactionView> = object({
   phase: oneOf(DURABLE_PHASES),
   attemptId: uuid,
   attemptDigest: sha256Hex,

@@ -12,7 +12,8 @@ import type { DeviceSpec } from "../../contracts/membership/device_resource.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import { labels, namespaceName, shortText, uuid } from "../../contracts/core/formats.ts";
-import type { TaskRunSpec, TaskScheduleSpec } from "../../contracts/tasks/library_tasks.ts";
+import type { TaskRunSpec } from "../../contracts/tasks/task_run.ts";
+import type { TaskScheduleSpec } from "../../contracts/tasks/task_schedule.ts";
 import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { KIND_RULES } from "./kind_rules.ts";
@@ -45,20 +46,8 @@ export type Manifest =
       readonly spec: Omit<AgentReleaseSpec, "revision" | "paused"> & Partial<AgentReleaseSpec>;
     }
     | { readonly kind: "FleetDeployment"; readonly spec: FleetDeploymentSpec }
-    | {
-      readonly kind: "TaskRun";
-      /** The spec has exactly one of `systemUpgradeV1` and `rebootV1`. */
-      readonly spec: Omit<TaskRunSpec, "systemUpgradeV1"> & {
-        readonly systemUpgradeV1?: Readonly<Record<never, never>>;
-        readonly rebootV1?: Readonly<Record<never, never>>;
-      };
-    }
-    | {
-      readonly kind: "TaskSchedule";
-      readonly spec: Omit<TaskScheduleSpec, "template"> & {
-        readonly template: Extract<Manifest, { kind: "TaskRun" }>["spec"];
-      };
-    }
+    | { readonly kind: "TaskRun"; readonly spec: TaskRunSpec }
+    | { readonly kind: "TaskSchedule"; readonly spec: TaskScheduleSpec }
   );
 
 /** One thing that is wrong with a manifest. */

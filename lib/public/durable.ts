@@ -3,18 +3,9 @@
  *
  * @module
  */
-export {
-  type EntryInfo,
-  type EntryKind,
-  errnoError,
-  type FileSystem,
-  fileSystemError,
-  type LinkedFileSystem,
-  tooLargeError,
-  type WritableFile,
-} from "../durable/file_system.ts";
+export type { EntryInfo, EntryKind, FileSystem, LinkedFileSystem, WritableFile } from "../durable/file_system.ts";
 export { makeDirectoryDurably } from "../durable/fsync.ts";
-export { OsFileSystem, osFileSystem } from "../durable/os_file_system.ts";
+export { osFileSystem } from "../durable/os_file_system.ts";
 export { acquireLock, type ProcessLock } from "../durable/process_lock.ts";
 export {
   replaceFile,
@@ -23,4 +14,3 @@ export {
   selectLink,
   type TempSuffix,
 } from "../durable/replace_file.ts";
-export { errnoOf } from "../runtime.ts";

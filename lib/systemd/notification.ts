@@ -16,7 +16,7 @@ export interface Notification {
   readonly stopping?: true;
   /** The service is alive. */
   readonly watchdog?: true;
-  /** Human-readable status: one line of at most {@link STATUS_TEXT_MAX_CHARS} characters. */
+  /** Human-readable status: one line of at most 512 characters. */
   readonly status?: string;
   /** The sender's process id. */
   readonly mainPid?: number;
@@ -51,7 +51,7 @@ function oneLine(text: string): string {
  * Decodes a datagram, ignoring unknown lines as sd_notify(3) requires.
  *
  * @param bytes The datagram
- * @returns null when it exceeds {@link NOTIFY_MESSAGE_MAX_BYTES} or has no known line
+ * @returns null when it exceeds 4 KiB or has no known line
  */
 export function decodeNotification(bytes: Uint8Array): Notification | null {
   if (bytes.byteLength > NOTIFY_MESSAGE_MAX_BYTES) return null;

@@ -51,7 +51,7 @@ export interface NotifierOptions {
   readonly address?: string | undefined;
   /** The process that the supervisor started. Default this one. */
   readonly mainPid?: number;
-  /** Default {@link systemClock}. */
+  /** Default: the system's clock. */
   readonly clock?: Clock;
 }
 

@@ -193,17 +193,6 @@ export const publicModuleWithoutPackages: ArchitectureRule = {
   },
 };
 
-/** The deprecated exports are frozen, so a program that read one would miss a change to the real constant. */
-export const deprecatedExportsUnused: ArchitectureRule = {
-  name: "only the public library imports the deprecated exports",
-  check: (graph) =>
-    forEachImport(
-      graph,
-      ({ path }, { target }) =>
-        target === "lib/public/deprecated.ts" && path !== "lib/public/contracts.ts" ? "imports a frozen value" : null,
-    ),
-};
-
 /** The product does not know what builds, shows, measures or tests it. */
 export const productKnowsNoOuterFolder: ArchitectureRule = {
   name: "no product file imports tests, demo, bench or build, nor a unit test",
@@ -237,7 +226,6 @@ export const IMPORT_RULES: readonly ArchitectureRule[] = [
   updaterWithoutPackages,
   packagesByName,
   publicModuleWithoutPackages,
-  deprecatedExportsUnused,
   productKnowsNoOuterFolder,
   noImportCycles,
 ];

@@ -10,7 +10,7 @@ export async function productNumbers(): Promise<[name: string, value: number][]>
     .flatMap(([name, value]): [string, number][] => typeof value === "number" ? [[name, value]] : []);
   for (const folder of PRODUCT) {
     for (const file of await readdir(new URL(folder, ROOT), { recursive: true })) {
-      if (!file.endsWith(".ts") || /(?:_test|deprecated)\.ts$/.test(file)) continue;
+      if (!file.endsWith(".ts") || file.endsWith("_test.ts")) continue;
       const text = await Deno.readTextFile(new URL(`${folder}/${file}`, ROOT));
       for (const [, name = "", factors = ""] of text.matchAll(PRODUCT_OF_NUMBERS)) {
         found.push([name, factors.replaceAll("_", "").split(" * ").reduce((value, by) => value * Number(by), 1)]);

@@ -133,11 +133,6 @@ const CASES: readonly Case[] = [
     ],
   },
   {
-    rule: imports.deprecatedExportsUnused,
-    bad: [file("agent/a.ts", ["lib/public/deprecated.ts"])],
-    good: [file("lib/public/contracts.ts", ["lib/public/deprecated.ts"])],
-  },
-  {
     rule: imports.productKnowsNoOuterFolder,
     bad: [
       file("lib/a.ts", ["testing/assert/mod.ts"]),

@@ -115,7 +115,7 @@ export const findingsWithActions: ArchitectureRule = {
     ),
 };
 
-/** An export of the library is promised for good, so a name that a module gains must not become one by itself. */
+/** Users' programs rely on the library's exports, so a name that a module gains must not become one by itself. */
 export const publicExportsByName: ArchitectureRule = {
   name: "mod.ts and lib/public/ list what they export from other folders by name",
   check: (graph) =>

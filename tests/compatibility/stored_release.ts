@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { nameOf } from "../../testing/builds/earlier_release.ts";
-import { FIRST_RELEASE, FIXTURES, LATER_RELEASES } from "./kept_releases.ts";
+import { FIXTURES, PREVIOUS_RELEASE } from "./kept_releases.ts";
 
 /** A document with the place where it was. */
 export interface StoredEntry {
@@ -100,6 +100,8 @@ export const STORED_RELEASES: readonly StoredRelease[] = [...Deno.readDirSync(FI
 export const JOINED_FLEETS: readonly StoredRelease[] = STORED_RELEASES
   .map(({ name }) => new StoredRelease(`${name}/joined`)).filter((fleet) => existsSync(fleet.path("buckets.json")));
 
-/** Those that were published. The others only record a schema, and promise no exports or command lines. */
-export const PUBLISHED_RELEASES: readonly StoredRelease[] = [FIRST_RELEASE, ...LATER_RELEASES]
-  .map((commit) => new StoredRelease(nameOf(commit)));
+/** The previous release's record, the only one that lists the exports and command lines that are promised. */
+export const PREVIOUS_RECORDING: StoredRelease = new StoredRelease(nameOf(PREVIOUS_RELEASE));
+
+/** The records that list command lines. */
+export const PUBLISHED_RELEASES: readonly StoredRelease[] = [PREVIOUS_RECORDING];

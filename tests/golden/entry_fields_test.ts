@@ -16,16 +16,8 @@ import {
 import { desiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 
-/** The newest entry schema that each release's agent accepts, by the release's folder in {@link RECORDINGS}. */
+/** The newest entry schema that the previous release's agent accepts, by the release's folder in {@link RECORDINGS}. */
 const SCHEMA_OF_RELEASE = {
-  "7da0810": 1,
-  "8843483": 2,
-  "437d2d7": 4,
-  "e81a09f": 5,
-  "28fc447": 5,
-  "6ffc9c8": 5,
-  "e847f62": 5,
-  "8ac0292": 6,
   "20a0bba": 6,
 };
 const RELEASED_SCHEMA = Math.max(...Object.values(SCHEMA_OF_RELEASE));
@@ -89,13 +81,13 @@ Deno.test("the agent accepts exactly the schemas that some field needs", () => {
   assertEquals(DESIRED_ENTRY_SCHEMA_NEWEST, highest, `set DESIRED_ENTRY_SCHEMA_NEWEST in ${TABLE} to ${highest}`);
 });
 
-Deno.test("the entry schema of every recorded release counts as released", async () => {
+Deno.test("the entry schema of the previous release counts as released", async () => {
   const recordings = await Array.fromAsync(Deno.readDir(RECORDINGS), ({ name }) => name);
-  // Only a published release has a list of its exports.
+  // Only the previous release has a list of its exports.
   const releases = recordings.filter((name) => existsSync(new URL(`${name}/exports.txt`, RECORDINGS)));
   assertEquals(
     Object.keys(SCHEMA_OF_RELEASE).sort(),
     releases.sort(),
-    "add the new release to SCHEMA_OF_RELEASE, with its DESIRED_ENTRY_SCHEMA_NEWEST",
+    "put the new release into SCHEMA_OF_RELEASE, with its DESIRED_ENTRY_SCHEMA_NEWEST",
   );
 });

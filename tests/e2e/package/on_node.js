@@ -16,6 +16,11 @@ assert.equal(await fleet.selectLink(fs, "state/link", "file"), true);
 assert.equal((await fs.readFile("state/link", 3)).length, 3);
 await assert.rejects(fs.remove("state/deep"), { code: "E_FS_EISDIR" });
 
+const reboot = { allowedGroups: ["shops"], targetSelector: { matchLabels: {} }, deadlineSeconds: 3_600, rebootV1: {} };
+const schedule = { schedule: { cron: "0 3 * * *" }, template: reboot };
+assert.deepEqual(fleet.anyTaskRunSpec(reboot, ""), reboot);
+assert.deepEqual(fleet.anyTaskScheduleSpec(schedule, ""), schedule);
+
 const needsDeno = { code: "E_NEEDS_DENO" };
 await assert.rejects(fleet.acquireLock("state/lock"), needsDeno);
 assert.throws(() => systemd.createNotifier(), needsDeno);
@@ -38,4 +43,4 @@ await assert.rejects(fleet.exchange("state/none", {}, { timeoutMs: 60_000, maxBy
   code: "E_SOCKET_UNREACHABLE",
 });
 
-fleet.createLogger().info("logged on Node");
+console.log("passed on Node");

@@ -22,14 +22,14 @@ import {
 import { Workspace } from "./workspace.ts";
 import config from "../../../deno.json" with { type: "json" };
 
-const TYPED_PROGRAM = `import { heartbeat, type TaskSchedule, type TickRecord } from "${config.name}/contracts";
+const TYPED_PROGRAM = `import { heartbeat, type TaskSchedule, type TaskRun } from "${config.name}/contracts";
 // @ts-expect-error: it is private
 import type { MINUTE_MS } from "${config.name}/contracts";
 import { validateManifest } from "${config.name}/essentials";
 const result = validateManifest({});
 // @ts-expect-error: only a release has a version
 export const version = result.ok && result.resource.kind === "Device" && result.resource.spec.version;
-export type Fields = [TaskSchedule["spec"]["schedule"], TickRecord["dueAt"]];
+export type Fields = [TaskSchedule["spec"]["schedule"], TaskRun["spec"]["rebootV1"]];
 // @ts-expect-error: it is a number
 export const sequence: string = heartbeat({}, "").sequence;
 `;
@@ -64,7 +64,7 @@ async function checkTarball(t: Deno.TestContext, space: Workspace): Promise<void
       unless(missingNode(node), `the library works on ${node}, or fails before it touches a file`, async () => {
         const project = await unpack(space);
         await Deno.copyFile(new URL("on_node.js", import.meta.url), join(project, "main.js"));
-        assertStringIncludes(await space.run(project, "sh", "-c", `${node} main.js 2>&1 || true`), '"logged on Node"');
+        assertStringIncludes(await space.run(project, "sh", "-c", `${node} main.js 2>&1 || true`), "passed on Node");
       }),
     );
   }
