@@ -23,6 +23,7 @@ import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/transport/clear_login.
 import { NatsBus } from "../lib/bus/client/nats_bus.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { printable } from "../lib/printable.ts";
+import { fieldCheckingStore } from "./changes/dropped_fields.ts";
 import { openBus } from "./connection/open_fleet.ts";
 import {
   type ConnectionFlags,
@@ -216,7 +217,8 @@ export class CommandRunner {
         return { [Symbol.dispose]: () => void (this.#isInterruptDeferred = wasDeferred) };
       };
       const author = this.author(settings);
-      const store = recordingStore({ ...fleet, store: this.#recordDevices(fleet, author) }, author, warn);
+      const recording = recordingStore({ ...fleet, store: this.#recordDevices(fleet, author) }, author, warn);
+      const store = fieldCheckingStore({ ...fleet, store: recording });
       this.exitCode = await command({
         fleet: { ...fleet, store },
         author,

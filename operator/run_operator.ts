@@ -6,17 +6,11 @@
 import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
 import { BUILD_FORM, BUILD_VERSION } from "../contracts/core/build_info.ts";
 import { errorText, isFleetError } from "../contracts/core/errors.ts";
-import {
-  CHANGE_WINDOW_V1,
-  EMPTY_GROUP_DELAY_V1,
-  ENTRY_SCHEMA_V6,
-  OPERATOR_INFO_KEY,
-  type OperatorInfo,
-} from "../contracts/resources/operator_info.ts";
-import { REBOOT_V1 } from "../contracts/updater/reboot.ts";
+import { OPERATOR_CAPABILITIES, OPERATOR_INFO_KEY, type OperatorInfo } from "../contracts/resources/operator_info.ts";
 import { openStore } from "../fleet/access/open_store.ts";
 import { EMBEDDED_STORE, kubernetesStore, type ResourceStore } from "../fleet/ports/resource_store.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
+import { ownFields } from "../fleet/resources/known_fields.ts";
 import { pause } from "../lib/async.ts";
 import { busError } from "../lib/bus/bus_error.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
@@ -274,13 +268,13 @@ async function followJoins(joins: Joins, alarms: AlarmContext, signal: AbortSign
 }
 
 /**
- * Stores the operator's version and capabilities for `fleetctl`. Nothing is written if they are unchanged, so the
+ * Stores the operator's version and known fields for `fleetctl`. Nothing is written if they are unchanged, so the
  * entry's timestamp shows the last upgrade rather than the last restart.
  */
 async function recordVersion(bus: Bus, groupSource: string): Promise<void> {
   const bucket = await bus.bucket(BUCKETS.resources);
-  const capabilities = [REBOOT_V1, CHANGE_WINDOW_V1, EMPTY_GROUP_DELAY_V1, ENTRY_SCHEMA_V6];
-  const info: OperatorInfo = { version: BUILD_VERSION, form: BUILD_FORM, capabilities, groupSource };
+  const abilities = { capabilities: OPERATOR_CAPABILITIES, ...ownFields() };
+  const info: OperatorInfo = { version: BUILD_VERSION, form: BUILD_FORM, groupSource, ...abilities };
   const text = JSON.stringify(info);
   const stored = await bucket.get(OPERATOR_INFO_KEY);
   if (new TextDecoder().decode(stored?.value) === text) return;

@@ -51,7 +51,6 @@ import {
   placementFields,
   placementWarnings,
 } from "../resources/kind.ts";
-import { oldOperatorAdvice } from "../resources/old_operator.ts";
 import { procBindWarnings } from "./proc_bind.ts";
 import { pendingRemoval } from "./removal.ts";
 import { removalAdvice } from "./removal_advice.ts";
@@ -182,10 +181,7 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
       countsSection(shell`fleetctl deployment devices ${metadata.name}`, counts),
       conditionsSection(status?.conditions, nowMs),
     ],
-    advice: [
-      ...await oldOperatorAdvice(deployment, fleet),
-      ...deploymentAdvice(deployment, await offersUndo(deployment, fleet)),
-    ],
+    advice: deploymentAdvice(deployment, await offersUndo(deployment, fleet)),
   };
 }
 

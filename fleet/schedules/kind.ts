@@ -9,7 +9,6 @@ import { shell } from "../../lib/shell_command.ts";
 import { type Advice, type CellValue, type Field, section, toned } from "../display/blocks.ts";
 import { age, instantWithAge, joined, withDetail } from "../display/format.ts";
 import { commandStep, type Step } from "../display/suggestions.ts";
-import type { FleetAccess } from "../ports/fleet_access.ts";
 import {
   ageColumn,
   conditionsSection,
@@ -24,7 +23,6 @@ import {
   placementWarnings,
 } from "../resources/kind.ts";
 import { CORRECT_PACKAGE_STEP, workloadText } from "../tasks/kind.ts";
-import { oldOperatorAdvice } from "../resources/old_operator.ts";
 import { activeStop } from "./schedule_plan.ts";
 import { readTicks, recurrenceText, tickText } from "./ticks.ts";
 
@@ -103,7 +101,7 @@ function nextCell(schedule: TaskSchedule, nowMs: number): CellValue {
   return joined(nextTicks(schedule, nowMs).map((tick) => shortTime(tick, nowMs))) ?? toned("not accepted", "bad");
 }
 
-async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAccess): Promise<Description> {
+function describe(schedule: TaskSchedule, nowMs: number): Description {
   const { metadata, spec, status: { conditions, lastRun, lastSkipped } = {} } = schedule;
   const ticks = nextTicks(schedule, nowMs);
   const stop = activeStop(schedule);
@@ -131,7 +129,6 @@ async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAcces
     ["Reason", `${lastSkipped.reason}: ${lastSkipped.message}`],
   ];
   const lines = ticks.map((tick) => `${tickText(tick)} UTC (in ${age(Date.parse(tick) - nowMs)})`);
-  const upgradeAdvice = await oldOperatorAdvice(schedule, fleet);
   return {
     data: { schedule, nextTicks: ticks },
     blocks: [
@@ -141,7 +138,7 @@ async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAcces
       section("Last skipped", { fields: skipped }),
       conditionsSection(conditions, nowMs),
     ],
-    advice: upgradeAdvice.length > 0 ? upgradeAdvice : [...scheduleAdvice(schedule, nowMs)],
+    advice: [...scheduleAdvice(schedule, nowMs)],
   };
 }
 

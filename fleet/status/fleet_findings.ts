@@ -10,7 +10,6 @@ import { LIVENESS_OVERDUE_MS } from "../liveness/liveness.ts";
 import { age, byteSize, counted, joined, someNames } from "../display/format.ts";
 import { describeAction, rolloutAction } from "../display/suggestions.ts";
 import type { StoreId } from "../ports/resource_store.ts";
-import { isUndecodableReboot } from "../resources/old_operator.ts";
 import { isStopped } from "../rollout/advice.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS, NOTHING_STARTS } from "./control_plane_findings.ts";
@@ -42,7 +41,6 @@ function* overdueWork(view: FleetView): Iterable<OverdueWork> {
   for (const resources of [view.releases, view.deployments, view.runs, view.schedules]) {
     for (const resource of resources.values()) {
       const { metadata: { creationTimestamp, generation }, status } = resource;
-      if (isUndecodableReboot(resource, view.operatorCapabilities)) continue;
       const subject = subjectOf(resource);
       if (status === undefined) yield { what: `${subject} has no status`, sinceMs: Date.parse(creationTimestamp) };
       else if ((status.observedGeneration ?? generation) < generation) {
@@ -51,7 +49,7 @@ function* overdueWork(view: FleetView): Iterable<OverdueWork> {
     }
   }
   for (const [name, run] of view.runs) {
-    if (run.status?.completedAt !== undefined || isUndecodableReboot(run, view.operatorCapabilities)) continue;
+    if (run.status?.completedAt !== undefined) continue;
     yield { what: `task/${name} has not ended at its deadline`, sinceMs: runDeadlineMs(run) };
   }
 }

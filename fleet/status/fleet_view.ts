@@ -23,7 +23,6 @@ import type { RecentChange } from "../devices/health/recent_changes.ts";
 import { NAMED_DEVICES_MAX, withFirstName } from "../display/format.ts";
 import { EMBEDDED_STORE, type StoreId } from "../ports/resource_store.ts";
 import { ReleaseCounts } from "../releases/release_counts.ts";
-import type { Capabilities } from "../resources/old_operator.ts";
 import { Tally } from "../rollout/tally.ts";
 import { Timeline } from "../rollout/timeline.ts";
 import { type Finding, silenceStanding } from "./finding.ts";
@@ -70,7 +69,6 @@ export class FleetView {
    * resources alone are not listed here.
    */
   overdue: OverdueWork[] = [];
-  operatorCapabilities: Capabilities;
   controlPlane: ControlPlane = {};
   /**
    * The UIDs of the releases and deployments for which the report suggests an undo. Their latest change might have

@@ -19,7 +19,6 @@ import { mayBeAtFault, offersUndo } from "../history/rollback_targets.ts";
 import { STAGED } from "../kinds/staged.ts";
 import { imagesChangedBy } from "../rollout/changed_images.ts";
 import { lateFromMs } from "../tasks/run_record.ts";
-import { operatorCapabilities } from "../resources/old_operator.ts";
 import { readChangesOfSample } from "./change_sample.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
 import { imageFindings, mayHaveImageFindings } from "./image_findings.ts";
@@ -152,7 +151,6 @@ export async function readControlPlaneState(view: FleetView, fleet: FleetAccess)
  *
  * - a device is still marked online although its heartbeats have stopped;
  * - an edit to a release has not taken effect;
- * - the operator is too old for some features;
  * - the operator's own heartbeats have stopped.
  */
 export async function readOverdueWork(view: FleetView, fleet: FleetAccess, listedAtMs: number): Problem {
@@ -173,13 +171,12 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
       overdue.push({ what: `The change to release/${name} has not taken effect`, sinceMs: Date.parse(change.at) });
     }
   }
-  view.operatorCapabilities = await operatorCapabilities(fleet);
   const heartbeat = await fleet.operatorHeartbeatTime();
-  view.overdue = [...overdue, ...missedHeartbeats(view, heartbeat.found, listedAtMs)];
+  view.overdue = [...overdue, ...missedHeartbeats(heartbeat.found, listedAtMs)];
   return problem ?? heartbeat.problem;
 }
 
-function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, nowMs: number): OverdueWork[] {
+function missedHeartbeats(lastMs: number | undefined, nowMs: number): OverdueWork[] {
   if (lastMs === undefined) return [];
   // `Math.abs` treats a heartbeat from the future as old. Such a heartbeat was sent before the NATS server's clock was
   // set back. A running operator would have replaced it, because it sends a new one as soon as the clock jumps.
@@ -187,10 +184,6 @@ function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, no
   // The heartbeat is overdue only after two intervals, because an operator misses one during a normal restart.
   const sinceMs = nowMs - ageMs + 2 * OPERATOR_HEARTBEAT_MS;
   if (nowMs < sinceMs) return [];
-  // Older operator versions send no heartbeats, so heartbeats also stop after a downgrade. If a device's liveness has
-  // been updated since they stopped, an operator is still running.
-  const isLater = (atMs: number) => atMs > Math.max(sinceMs, lastMs);
-  if (devices.values().some(({ status }) => status && isLater(Date.parse(status.livenessSince)))) return [];
   return [{ what: "Its heartbeats have stopped; they resume a minute after it starts", sinceMs }];
 }
 

@@ -11,14 +11,12 @@ import type { FailureReason, ProgressPoint } from "../../contracts/history/histo
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { Awaited } from "../../contracts/rollouts/rollout_record.ts";
 import type { TaskRun } from "../../contracts/tasks/task_run.ts";
-import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import type { Tone } from "../display/blocks.ts";
 import { counted } from "../display/format.ts";
 import { awaitedBy } from "../display/waiting_text.ts";
 import { releaseState } from "../releases/kind.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
-import { isUndecodableReboot } from "../resources/old_operator.ts";
 import { unprovenState } from "../rollout/conditions.ts";
 import { type CommonTrait, Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { installedBeforeMs } from "./change_lines.ts";
@@ -29,7 +27,6 @@ import type { SiteCounts } from "./fleet_counts.ts";
 import { fleetFindings } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { unrecoveredDeviceFindings } from "./rollout_hold_findings.ts";
-import { oldOperatorFindings } from "./old_operator_findings.ts";
 import { outageFindings } from "./outage_findings.ts";
 import { resourceFindings } from "./resource_health.ts";
 import { rolloutFindings } from "./rollout_findings.ts";
@@ -97,9 +94,8 @@ export function statusReport(view: FleetView, nowMs: number): StatusReport {
   });
   const deployments = [...view.deployments.values()]
     .filter(({ status }) => status?.pending || unprovenState(status?.rollout) === "Soaking");
-  const isDecodable = (resource: TaskRun | TaskSchedule) => !isUndecodableReboot(resource, view.operatorCapabilities);
-  const runs = [...view.runs.values()].filter(({ status }) => status?.completedAt === undefined).filter(isDecodable);
-  const schedules = [...view.schedules.values()].filter(isDecodable);
+  const runs = [...view.runs.values()].filter(({ status }) => status?.completedAt === undefined);
+  const schedules = [...view.schedules.values()];
   const underWay = [
     ...releases.map((release) => releaseActivity(view, release, nowMs)),
     ...deployments.map((deployment) => deploymentActivity(view, deployment, nowMs)),
@@ -136,7 +132,7 @@ function allFindings(view: FleetView, nowMs: number): Finding[] {
   // Run `resourceFindings` and `deviceFindings` last, as a catch-all. They report each resource or device that is not
   // known to be healthy and has no finding yet.
   for (const find of [resourceFindings, deviceFindings]) findings.push(...find(view, nowMs, findings));
-  return [...findings, ...oldOperatorFindings(view), ...savedEditFindings(view, nowMs), ...view.imageFindings];
+  return [...findings, ...savedEditFindings(view, nowMs), ...view.imageFindings];
 }
 
 /**

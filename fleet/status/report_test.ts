@@ -266,7 +266,15 @@ Deno.test("a deployment is urgent once over a tenth has failed for 15 minutes", 
   ) {
     const fleet = await fleetOf();
     const conditions = [conditionSince("Degraded", "True", minutes)];
-    await fleet.deployment("web", {}, { targets, failed, ready: 0, pending: 0, conditions, observedGeneration: 1 });
+    await fleet.deployment("web", {}, {
+      targets,
+      failed,
+      unhealthy: failed,
+      ready: 0,
+      pending: 0,
+      conditions,
+      observedGeneration: 1,
+    });
     assertEquals(await codes(fleet), `DeploymentFailing${mark}`);
   }
 });
@@ -277,7 +285,15 @@ Deno.test("a deployment's failures are reported while it is still being placed",
     ...conditionSince("Ready", "False", 15),
     reason: "Placing",
   }];
-  await fleet.deployment("web", {}, { targets: 3, failed: 3, ready: 0, pending: 0, conditions, observedGeneration: 1 });
+  await fleet.deployment("web", {}, {
+    targets: 3,
+    failed: 3,
+    unhealthy: 3,
+    ready: 0,
+    pending: 0,
+    conditions,
+    observedGeneration: 1,
+  });
   assertEquals(await codes(fleet), "DeploymentFailing!");
 });
 

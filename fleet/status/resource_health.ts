@@ -13,7 +13,6 @@ import type { TaskRun, TaskRunPhase, TaskRunReason } from "../../contracts/tasks
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { CONDITION_REASONS, conditionOf } from "../resources/conditions.ts";
-import { isUndecodableReboot } from "../resources/old_operator.ts";
 import { activeStop } from "../schedules/schedule_plan.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { counted, NAMED_DEVICES_MAX, partialList } from "../display/format.ts";
@@ -161,8 +160,6 @@ export function resourceFindings(view: FleetView, nowMs: number, others: readonl
   const { deployments, releases, schedules } = view;
   const resources = [...releases.values(), ...deployments.values(), ...schedules.values()];
   const findings = [...resources, ...reportedRuns(view, nowMs)].flatMap((resource): Finding[] => {
-    // The remedy is to upgrade the operator, not to correct the spec, and another check says so.
-    if (isUndecodableReboot(resource, view.operatorCapabilities)) return [];
     const subject = subjectOf(resource);
     const describe = describeAction(KINDS[resource.kind].singular, resource.metadata.name);
     const common = {

@@ -190,7 +190,7 @@ function downtimeLine({ downMs, periods }: LastOutage): string {
 /**
  * The finding for a deployment that is unhealthy on some devices. Undefined if it is unhealthy on none.
  *
- * @param failingSince Used as the outage's start if the status lacks one, as with older operator versions
+ * @param failingSince Used as the outage's start if the status lacks one
  */
 function unhealthyFinding(
   deployment: FleetDeployment,
@@ -200,10 +200,7 @@ function unhealthyFinding(
 ): Finding | undefined {
   const { metadata, metadata: { name }, status } = deployment;
   const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid);
-  // Older operator versions do not set `status.unhealthy`, so fall back to counting the devices' reports. A failed
-  // device whose report could not be read is taken to be unhealthy.
-  const unread = Math.max(0, (status?.failed ?? 0) - (tally?.failed.size ?? 0));
-  const unhealthy = status?.unhealthy ?? (tally?.unhealthy.size ?? 0) + unread;
+  const unhealthy = status?.unhealthy ?? 0;
   if (status === undefined || unhealthy === 0) return undefined;
   const since = status.outageSince ?? (status.failed > 0 ? failingSince : instantOf(tally?.unhealthy.failed.firstMs));
   // Choose whose errors explain the outage. `tally` covers the devices on which the change failed, and

@@ -26,7 +26,7 @@ import { DeploymentTally } from "./fleet_view.ts";
 import { readFleetView } from "./read_view.ts";
 
 const READY = { targets: 3, ready: 3, failed: 0, pending: 0, observedGeneration: 1 };
-const FAILED = { ...READY, ready: 0, failed: 3, conditions: [conditionSince("Degraded", "True", 20)] };
+const FAILED = { ...READY, ready: 0, failed: 3, unhealthy: 3, conditions: [conditionSince("Degraded", "True", 20)] };
 
 /** @param reason Why each of the deployment's failed devices has failed */
 async function reportOn(status: FleetDeploymentStatus, reason = "ContainerFailed", error = "") {
@@ -83,7 +83,7 @@ Deno.test("a hold for crashes can wait once its devices have recovered for long 
 
 Deno.test("a held deployment is not urgent unless containers are down on many devices", async () => {
   const rollout = heldRollout("BrakeApplied");
-  assertEquals((await reportOn({ ...FAILED, rollout }, "RolledBack")).codes, ["DeploymentHeld"]);
+  assertEquals((await reportOn({ ...FAILED, unhealthy: 0, rollout }, "RolledBack")).codes, ["DeploymentHeld"]);
   assertEquals((await reportOn({ ...FAILED, rollout })).codes, ["DeploymentFailing!", "DeploymentHeld"]);
 });
 
@@ -102,12 +102,12 @@ Deno.test("devices that are down stay urgent while they wait for a fix that has 
 });
 
 Deno.test("status reports devices that have gone back to the previous workload, but not as urgent", async () => {
-  assertEquals((await reportOn(FAILED, "RolledBack")).codes, ["DeploymentRolledBack"]);
+  assertEquals((await reportOn({ ...FAILED, unhealthy: 0 }, "RolledBack")).codes, ["DeploymentRolledBack"]);
 });
 
 Deno.test("status calls a device that is back on its previous container rolled back, and not dying", async () => {
   const { hold: _hold, ...unheld } = heldRollout("BrakeApplied");
-  const status = { ...FAILED, targets: 1, failed: 1, rollout: unheld };
+  const status = { ...FAILED, targets: 1, failed: 1, unhealthy: 0, rollout: unheld };
   const dying = { ...status, rollout: { ...unheld, dying: 1 } };
   const error = "app: rolled back to the previous container: exited with code 1 right after starting";
   const findingOn = async (...given: Parameters<typeof reportOn>) =>

@@ -11,7 +11,6 @@ import { sameJson } from "../resources/same_json.ts";
 import { stopText } from "../schedules/kind.ts";
 import { activeStop } from "../schedules/schedule_plan.ts";
 import { taskAdvice } from "../tasks/kind.ts";
-import { isUndecodableReboot } from "../resources/old_operator.ts";
 import { workloadOf } from "../tasks/registry.ts";
 import { isRefusedCopy } from "../tasks/restored_runs.ts";
 import { isTimeout } from "../tasks/run_state.ts";
@@ -38,10 +37,9 @@ const RUN_FAILED_SHOWN_MS = 3 * 24 * 3_600_000;
 export const SCHEDULE_LATE_AFTER_MS = 15 * 60_000;
 
 export function taskFindings(view: FleetView, nowMs: number): Finding[] {
-  const schedules = view.schedules.values().filter((one) => !isUndecodableReboot(one, view.operatorCapabilities));
   return [
     ...reportedRuns(view, nowMs).flatMap((run) => [...runFindings(run, view, nowMs)]),
-    ...schedules.flatMap((schedule) => scheduleFindings(schedule, nowMs)),
+    ...view.schedules.values().flatMap((schedule) => scheduleFindings(schedule, nowMs)),
     ...patchFindings(view, nowMs),
   ];
 }

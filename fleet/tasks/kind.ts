@@ -36,7 +36,6 @@ import {
   placementFields,
   placementWarnings,
 } from "../resources/kind.ts";
-import { oldOperatorAdvice } from "../resources/old_operator.ts";
 import { workloadOf } from "./registry.ts";
 import { isRefusedCopy } from "./restored_runs.ts";
 import { absenceOf } from "./targets.ts";
@@ -127,7 +126,6 @@ async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promi
     ["left-out", status.incapable, "busy"],
   ];
   const leftOut = status?.reason === "CanaryIncapable" ? (await fleet.task(metadata.uid)).leftOut : null;
-  const upgradeAdvice = await oldOperatorAdvice(task, fleet);
   return {
     data: { task },
     blocks: [
@@ -135,9 +133,7 @@ async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promi
       countsSection(shell`fleetctl task devices ${metadata.name}`, counts),
       conditionsSection(status?.conditions, nowMs),
     ],
-    advice: upgradeAdvice.length > 0
-      ? upgradeAdvice
-      : [...await canaryAdvice(task, nowMs, fleet), ...taskAdvice(task, leftOut ?? [])],
+    advice: [...await canaryAdvice(task, nowMs, fleet), ...taskAdvice(task, leftOut ?? [])],
   };
 }
 

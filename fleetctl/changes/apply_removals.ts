@@ -5,12 +5,9 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import { EMPTY_GROUP_DELAY_V1 } from "../../contracts/resources/operator_info.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { counted } from "../../fleet/display/format.ts";
-import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { hasOperatorCapability } from "../../fleet/resources/old_operator.ts";
 import { grantedGroups, isPlacedOn, isSamePlacement } from "../../fleet/resources/placement.ts";
 import { addedGroups, isAccepted, pendingRemoval, removalId } from "../../fleet/deployments/removal.ts";
 import { shell } from "../../lib/shell_command.ts";
@@ -23,7 +20,7 @@ import { byName, type FleetState, inWriteOrder, keyOf, ofKind, whyOutdated } fro
 import { planAll, removalText } from "./preview.ts";
 import { type ChangeOptions, reviewConsequence, willAsk } from "./question.ts";
 import { noteRemovals, readPlacement } from "./removals.ts";
-import { currentRemoval, hasEarlierOperator, predictRemoval } from "./retention.ts";
+import { currentRemoval, predictRemoval } from "./retention.ts";
 import { exchangedVolumes, warnOfVolumeExchanges } from "./volume_exchanges.ts";
 
 /**
@@ -44,7 +41,7 @@ export async function reviewRemovals(
   const before = await readPlacement((deployments) => concernedDevices(placing, deployments), context);
   if (before.length === 0) return inputs;
   const applied = inputsBeforeConflict(placing, before);
-  const delayed = [...(await delayedRemovals(applied, before, fleet)).values()];
+  const delayed = [...delayedRemovals(applied, before, fleet.nowMs()).values()];
   const itemized = ofKind(before, "FleetDeployment").map(({ kind, metadata: { name } }) => ({ kind, name }));
   const after = planAll(withConfirmations(applied, delayed), before).after;
   const impact = fleetImpact(before, after, itemized, fleet.nowMs());
@@ -84,7 +81,7 @@ function countImmediateRemovals(
   before: FleetState,
   nowMs: number,
 ): number {
-  const waiting = delayed.filter(({ stored }) => !hasEarlierOperator(stored)).map(({ stored }) => keyOf(stored));
+  const waiting = delayed.map(({ stored }) => keyOf(stored));
   const inForce = inputs.filter(({ kind, name }) => !waiting.includes(qualifiedName(kind, name)));
   return fleetImpact(before, planAll(inForce, before).after, [], nowMs).removals ?? 0;
 }
@@ -96,11 +93,11 @@ interface DelayedRemoval {
 }
 
 /** Predicts which container removals the operator would delay if `inputs` were applied. Keyed by deployment name. */
-export async function delayedRemovals(
+export function delayedRemovals(
   inputs: readonly ManifestInput[],
   before: FleetState,
-  fleet: Pick<FleetAccess, "nowMs" | "operatorInfo">,
-): Promise<Map<string, DelayedRemoval>> {
+  nowMs: number,
+): Map<string, DelayedRemoval> {
   const delayed = new Map<string, DelayedRemoval>();
   const retargeted = retargetedBy(inputs, before);
   if (retargeted.length === 0) return delayed;
@@ -109,13 +106,8 @@ export async function delayedRemovals(
   const edited = byName(ofKind(after, "FleetDeployment"));
   for (const stored of retargeted) {
     const deployment = edited.get(stored.metadata.name) ?? stored;
-    const edit = { stored, deployment, formerDevices, devices };
-    const cause = whyDelayed(edit, fleet.nowMs());
-    if (cause === undefined) continue;
-    const warning = await isOperatorTooOld(edit, fleet)
-      ? `${cause}, and an older operator removes its containers at once`
-      : waitText(stored, cause);
-    delayed.set(stored.metadata.name, { stored, warning });
+    const cause = whyDelayed({ stored, deployment, formerDevices, devices }, nowMs);
+    if (cause !== undefined) delayed.set(stored.metadata.name, { stored, warning: waitText(stored, cause) });
   }
   return delayed;
 }
@@ -145,20 +137,6 @@ function whyDelayed({ deployment, devices, formerDevices, stored }: Edit, nowMs:
   const empty = addedGroups(deployment.spec, placement).filter((group) => !granted.has(group));
   if (empty.length === 0) return "the edit of its targets is not confirmed yet";
   return `it loses targets, and no device is in ${empty.join(" or ")}`;
-}
-
-/**
- * Whether the operator's version is too old to delay this removal of containers. Some older versions never delay a
- * removal. Others delay it only if the edit leaves the deployment without any target.
- */
-async function isOperatorTooOld(
-  { deployment, devices, stored }: Edit,
-  fleet: Pick<FleetAccess, "operatorInfo">,
-): Promise<boolean> {
-  if (hasEarlierOperator(stored)) return true;
-  if (isSamePlacement(stored.spec, deployment.spec)) return false;
-  if (!devices.some((device) => isPlacedOn(deployment, device))) return false;
-  return await hasOperatorCapability(fleet, EMPTY_GROUP_DELAY_V1) === false;
 }
 
 function waitText(stored: FleetDeployment, cause: string): string {

@@ -3,12 +3,9 @@
  *
  * @module
  */
-import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import type { TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import { counted, partialList } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { rebootWarning, windowWarning } from "../../fleet/resources/old_operator.ts";
 import type { MalformedChange, ResourceOf, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { inputError } from "../../lib/program.ts";
 import type { NamedResources, OutputOptions } from "../arguments.ts";
@@ -129,22 +126,6 @@ export async function warnOfGroupSource(
   if (info.kind !== "value" || info.value.groupSource === "device-spec") return;
   const operator = info.value.groupSource === undefined ? "may read them from a bucket" : "reads them from a bucket";
   await note(terminal, `warning: this preview takes groups from ${GROUPS_FROM}, but the operator ${operator}`);
-}
-
-/**
- * Warns if `fleet-operator` is too old for the reboot tasks or change windows in these specs. This is not an error,
- * because a newer instance could be running too. Only the version of the instance that started last is known.
- */
-export async function warnOfOldOperator(
-  { deployments = [], runs }: {
-    readonly deployments?: readonly FleetDeploymentSpec[];
-    readonly runs: readonly TaskRunSpec[];
-  },
-  { fleet, terminal }: CommandContext,
-): Promise<void> {
-  for (const warning of [await rebootWarning(runs, fleet), await windowWarning(deployments, fleet)]) {
-    if (warning !== undefined) await note(terminal, `warning: ${warning}`);
-  }
 }
 
 /**

@@ -44,14 +44,6 @@ export function currentRemoval(deployment: FleetDeployment, devices: readonly De
 }
 
 /**
- * Whether a deployment's status was written by an older operator version, which removes containers without a delay and
- * does not set `status.placement`.
- */
-export function hasEarlierOperator({ status }: FleetDeployment): boolean {
-  return status !== undefined && status.placement === undefined && status.retained === undefined;
-}
-
-/**
  * Whether a deployment's containers were edited after its groups and selector last took effect. If so, a former target
  * that still runs the deployment has outdated containers. `status.placement` records the generation at which the groups
  * and selector took effect.
@@ -100,7 +92,7 @@ export function retainedBeforeAndAfter(before: FleetState, after: FleetState, no
   const will = new Map<string, RemovalVerdict>();
   for (const [name, deployment] of byName(ofKind(after, "FleetDeployment"))) {
     const [stored, earlier] = [former.get(name), was.get(name)];
-    if (stored === undefined || earlier === undefined || hasEarlierOperator(stored)) continue;
+    if (stored === undefined || earlier === undefined) continue;
     const verdict = predictRemoval(deployment, devices, nowMs, earlier.placement);
     const goesOn = earlier.reason === verdict.reason && isSamePlacement(stored.spec, deployment.spec);
     if (goesOn || verdict.reason === "notAccepted") will.set(name, verdict);

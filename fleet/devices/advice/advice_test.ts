@@ -208,7 +208,6 @@ Deno.test("deviceAdvice() reads the vitals at their limits", () => {
   const at = (ms: number) => new Date(FLEET_NOW_MS + ms).toISOString();
   assertEquals(with_({ credentialsExpireAt: at(CREDENTIALS_EXPIRY_WARNING_MS) }), []);
   assertEquals(with_({ credentialsExpireAt: at(CREDENTIALS_EXPIRY_WARNING_MS - 1) }), ["CredentialsExpire"]);
-  assertEquals([with_({ loginInClear: false }), with_({ loginInClear: true })], [[], ["LoginInClear"]]);
 });
 
 Deno.test("deviceAdvice() reports an attempt that an online device ignores", () => {

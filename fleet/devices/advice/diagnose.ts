@@ -6,7 +6,6 @@
 import { BLOCKED_CAUSES, isBlockedBy } from "../../../contracts/devices/device_blockers.ts";
 import type { DeviceStatus } from "../../../contracts/membership/device_resource.ts";
 import type { Advice } from "../../display/blocks.ts";
-import { reportedValue } from "../../ports/fleet_access.ts";
 import {
   allDeviceProblems,
   type DeviceProblem,
@@ -50,10 +49,8 @@ function isBlockedOnlyByUpdater(status: DeviceStatus): boolean {
   return causes.length === 1 && causes[0] === "updater";
 }
 
-function detectProblems({ device, heartbeat, nowMs }: DeviceDetails, status: DeviceStatus): Problem[] {
+function detectProblems({ device, nowMs }: DeviceDetails, status: DeviceStatus): Problem[] {
   const problems: Problem[] = allDeviceProblems(device, status);
-  // The status has a condition for a login in clear, but an older `fleet-operator` does not write that condition.
-  if (reportedValue(heartbeat)?.vitals.loginInClear) problems.push({ code: "LoginInClear" });
   const progressAtMs = upgradingSinceMs(device, deviceProblems(device)) ?? nowMs;
   if (nowMs - progressAtMs > UPGRADE_STALLED_AFTER_MS) problems.push({ code: "UpgradesStalled" });
   return problems;

@@ -14,7 +14,6 @@ import { printable } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { collect, decodeArgument, parseResourceName } from "../../arguments.ts";
 import { runBatch } from "../../changes/batch.ts";
-import { warnOfOldOperator } from "../../changes/confirm.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
@@ -82,7 +81,6 @@ async function rebootCommand(options: RebootOptions, context: CommandContext): P
     name: `reboot-${device.metadata.name}-${suffix}`,
     spec: rebootSpec(device.metadata.name, groupsOf(device)),
   }));
-  await warnOfOldOperator({ runs: tasks.map(({ spec }) => spec) }, context);
   const action = `Reboot ${someNames(devices.map(({ metadata }) => metadata.name))}`;
   const effect = `stop the containers of ${counted(devices.length, "device")} until the reboot is over`;
   await reviewConsequence({ action, effect }, options, terminal);

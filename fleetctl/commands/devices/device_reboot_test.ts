@@ -1,12 +1,8 @@
-import { assertEquals, assertMatch, assertNotMatch } from "@std/assert";
-import { BUCKETS } from "../../../contracts/buckets.ts";
+import { assertEquals, assertMatch } from "@std/assert";
 import type { DeviceStatus } from "../../../contracts/membership/device_resource.ts";
-import { OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
-import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { EXIT } from "../../errors.ts";
-import { applyCommand } from "../resources/apply.ts";
 
 async function open() {
   const fleet = await MemoryFleet.open();
@@ -69,36 +65,4 @@ Deno.test("task run --reboot previews a reboot, and leaves out the devices that 
   assertMatch(out, /1 device \(d1\).*it reboots at once.*1 unable to reboot.*No package changes/s);
   assertEquals(await specs(), [{ allowedGroups: ["edge"], targetSelector: {}, deadlineSeconds: 900, rebootV1: {} }]);
   assertMatch((await run("describe task r")).out, /Workload: +rebootV1/);
-});
-
-Deno.test("fleetctl names an operator that is older than reboots, wherever a reboot is ordered or shown", async () => {
-  const { fleet, run } = await open();
-  const record = (more = {}) =>
-    fleet.reportAt(BUCKETS.resources, OPERATOR_INFO_KEY, {
-      version: "0.2.0",
-      form: "script",
-      groupSource: "device-spec",
-      ...more,
-    }, 0);
-  const tooOld = /too old for reboots.*upgrade fleet-operator/s;
-  assertMatch((await run("device reboot d1 --dry-run")).err, /version is unknown.*upgrade fleet-operator/);
-  await record();
-  const template = { allowedGroups: ["edge"], targetSelector: {}, deadlineSeconds: 900, rebootV1: {} };
-  const spec = { schedule: { cron: "0 3 * * 0" }, template };
-  const inputs = [{ kind: "TaskSchedule", name: "weekly", labels: {}, spec } as const];
-  const terminal = new MemoryTerminal();
-  await applyCommand({ inputs, output: "table" }, { fleet: fleet.access, terminal });
-  assertMatch(terminal.stderr, tooOld);
-  for (const line of ["device reboot d1 --yes", "task run r --group edge --reboot --yes"]) {
-    assertMatch((await run(line)).err, tooOld, line);
-  }
-  for (const line of ["describe task r", "describe schedule weekly", "status"]) {
-    const { out } = await run(line);
-    assertMatch(out, tooOld, line);
-    assertNotMatch(out, /is not running|is running|has no status/, line);
-  }
-  assertNotMatch((await run("task run os --group edge --dry-run")).err, /operator/);
-  await record({ capabilities: ["RebootV1"] });
-  assertNotMatch((await run("device reboot d1 --yes")).err, /operator/);
-  assertNotMatch((await run("status")).out, tooOld);
 });

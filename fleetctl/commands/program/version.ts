@@ -20,7 +20,7 @@ Examples:
   fleetctl version
   fleetctl version -o jsonpath='{.operator.version}'`;
 
-const NOT_RECORDED = "it is too old to record it, or has not restarted since NATS lost its data";
+const NOT_RECORDED = "it has never run, or has not restarted since NATS lost its data";
 
 interface VersionOptions extends OutputOptions {
   readonly client?: boolean;

@@ -6,13 +6,11 @@
 import type { Command } from "commander";
 import { FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import { API_VERSION, RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";
-import type { TaskRunSpec } from "../../../contracts/tasks/task_run.ts";
 import { counted, joined, withDetail } from "../../../fleet/display/format.ts";
 import { waitingText } from "../../../fleet/display/waiting_text.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { isStaged, STAGED } from "../../../fleet/kinds/staged.ts";
 import type { UnreadableResource } from "../../../fleet/ports/resource_store.ts";
-import { droppedFieldsProblem } from "../../../fleet/resources/old_operator.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { getOrSalvage } from "../../../fleet/stores/unreadable.ts";
 import { DEVICE_HOLD_MAX_S } from "../../../lib/device_hold_options.ts";
@@ -20,11 +18,11 @@ import { printable, printableJson } from "../../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../../arguments.ts";
 import { delayedRemovals, reviewRemovals } from "../../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../../changes/batch.ts";
-import { confirmTasks, readFleet, warnOfGroupSource, warnOfOldOperator } from "../../changes/confirm.ts";
+import { confirmTasks, readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
+import { refuseDroppedFields } from "../../changes/dropped_fields.ts";
 import { groupsOf, misspelledGroups, misspelledLabels } from "../../changes/misspelled_groups.ts";
 import {
   type ApplyResult,
-  conflictError,
   type FleetState,
   inWriteOrder,
   mustFollow,
@@ -140,9 +138,7 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
   const storeId = context.fleet.store.id;
   if (storeId.kind === "kubernetes") requireNamespace(request.inputs, storeId.namespace);
   await refuseLongDeviceHolds(request.inputs, context);
-  await refuseDroppedFields(request.inputs, context);
-  const deployments = request.inputs.flatMap((input) => input.kind === "FleetDeployment" ? [input.spec] : []);
-  await warnOfOldOperator({ deployments, runs: request.inputs.flatMap(runSpecsOf) }, context);
+  await refuseDroppedFields("apply", request.inputs, context);
   if (request.dryRun) await printPreview(request, context);
   else {
     const delays = await checkRollouts(request, context);
@@ -162,11 +158,6 @@ async function applyAndWait(
   const exitCode = await applyCommand(request, context);
   if (exitCode !== EXIT.ok || request.dryRun) return exitCode;
   return await waitForApplied(request, context, signal);
-}
-
-function runSpecsOf(input: ManifestInput): TaskRunSpec[] {
-  if (input.kind === "TaskSchedule") return [input.spec.template];
-  return input.kind === "TaskRun" ? [input.spec] : [];
 }
 
 /** Refuses a document that names another Kubernetes namespace, because it belongs to another fleet. */
@@ -189,23 +180,6 @@ async function refuseLongDeviceHolds(inputs: readonly ManifestInput[], { fleet }
     if (sameJson((await getOrSalvage(fleet.store, kind, name))?.spec.hold, spec.hold)) continue;
     const problem = `spec.hold.until: must be within ${DEVICE_HOLD_MAX_S / 86_400} days`;
     throw new FleetError(`Cannot apply ${qualifiedName(kind, name)}: ${problem}`, { code: "E_MANIFEST" });
-  }
-}
-
-/**
- * Refuses a workload that the running operator would strip of fields. Only warns if the operator is unknown, because it
- * may not have started yet.
- *
- * @throws {FleetError} `E_CONFLICT`
- */
-async function refuseDroppedFields(
-  inputs: readonly ManifestInput[],
-  { fleet, terminal }: CommandContext,
-): Promise<void> {
-  for (const { kind, name, spec } of inputs) {
-    const problem = kind === "FleetDeployment" ? await droppedFieldsProblem(spec, fleet) : undefined;
-    if (problem?.isCertain) throw conflictError("apply", kind, name, problem.text);
-    if (problem !== undefined) return await note(terminal, `warning: ${problem.text}`);
   }
 }
 
@@ -254,7 +228,7 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
     if (!("allowedGroups" in placed)) return [];
     return [...misspelledGroups(placed.allowedGroups, groups), ...misspelledLabels(placed, devices)];
   });
-  const delayed = await delayedRemovals(wanted, before, context.fleet);
+  const delayed = delayedRemovals(wanted, before, context.fleet.nowMs());
   const results = preview.results.map((planned, index) => {
     const result = mended[index]?.result ?? planned;
     const removal = result.kind === "FleetDeployment" ? delayed.get(result.name) : undefined;

@@ -28,6 +28,7 @@ import { isUnreadable, type MaybeReadable } from "../../../fleet/stores/unreadab
 import { printableJsonLine } from "../../../lib/printable.ts";
 import { noteUnfinished, runBatch } from "../../changes/batch.ts";
 import { readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
+import { refuseDroppedFields } from "../../changes/dropped_fields.ts";
 import { type FleetState, inWriteOrder, mustFollow } from "../../changes/plan.ts";
 import { PLACEHOLDER_METADATA } from "../../changes/preview.ts";
 import type { ChangeOptions } from "../../changes/question.ts";
@@ -163,6 +164,7 @@ async function importCommand(
   signal: AbortSignal,
 ): Promise<ExitCode> {
   const { fleet, fleet: { store }, terminal } = context;
+  await refuseDroppedFields("import", items, context);
   const isMove = !isSameStore(fleet.activeStore ?? EMBEDDED_STORE, store.id);
   // When the fleet moves back to a store that it has used before, unfinished tasks there must be deleted. They would
   // otherwise resume, and reboot devices.

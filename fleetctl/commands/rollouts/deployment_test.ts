@@ -210,7 +210,10 @@ Deno.test("describe device shows its deployments, and what to do about one that 
 });
 
 Deno.test("status gives the devices' reasons for a failing deployment", async () => {
-  const { findings: [finding] } = JSON.parse((await runLine(await sampleFleet(), "status -o json")).out);
+  const fleet = await sampleFleet();
+  const version = (await fleet.store.get("FleetDeployment", "web"))?.metadata.resourceVersion ?? "";
+  await fleet.store.replaceStatus("FleetDeployment", "web", status({ unhealthy: 1 }), version);
+  const { findings: [finding] } = JSON.parse((await runLine(fleet, "status -o json")).out);
   const why = [
     `ImageUnavailable on device-2: ${ERROR}`,
     "Their previous containers are failing too, or they have none",
@@ -256,10 +259,4 @@ Deno.test("deployment devices lists a device that waits for its first workload a
   assert(metadata && status);
   await fleet.access.store.replaceStatus("FleetDeployment", "web", { ...status, waiting: 1 }, metadata.resourceVersion);
   assertEquals((await devices(fleet, { phase: "pending", output: "name" })).out, "device/device-3\ndevice/new\n");
-});
-
-Deno.test("deployment pause warns if the operator is too old to obey it", async () => {
-  const fleet = await MemoryFleet.open();
-  await fleet.deployment("web", {}, { targets: 1, ready: 1, failed: 0, pending: 0, observedGeneration: 1 });
-  assertStringIncludes((await runLine(fleet, "deployment pause web")).err, "until you upgrade the operator");
 });

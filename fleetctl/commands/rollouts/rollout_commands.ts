@@ -185,11 +185,6 @@ function consequences(
 ): string[] {
   const { kind, metadata: { name }, status } = resource;
   const { attemptNoun, noun } = STAGED[kind];
-  if (kind === "FleetDeployment" && status?.observedGeneration && status.rollout === undefined) {
-    return [
-      "warning: this has no effect until you upgrade the operator, which gives a deployment to all targets at once",
-    ];
-  }
   const isHeld = status?.rollout?.hold !== undefined;
   if (change === "resume" && isHeld) {
     return [`the ${noun} is held, which resume does not change; see: ${shell`fleetctl ${noun} status ${name}`}`];

@@ -35,6 +35,7 @@ import { secretText } from "../../../fleet/secrets/catalog.ts";
 import { printable } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { predictChange, readFleet, warnOfGroupSource, withSpec } from "../../changes/confirm.ts";
+import { refuseDroppedFields } from "../../changes/dropped_fields.ts";
 import { conflictError, ofKind } from "../../changes/plan.ts";
 import { changeLine, impactText, removalText } from "../../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange } from "../../changes/question.ts";
@@ -118,6 +119,7 @@ async function undoCommand(
     const skipped = await findSkipped(seen, record, placement, context);
     if (skipped !== undefined) return await reportChoices(seen, skipped, record, context);
   }
+  await refuseDroppedFields("undo", [{ kind, name, spec: fields }], context);
   await warnOfGroupSource(context);
   const impact = await predictChange({ kind, names: [name] }, (one) => withSpec(one, fields), context);
   const starts = startLines(impact.rollouts, paint, subject);

@@ -31,7 +31,7 @@ import {
   type OutputOptions,
   parseResourceName,
 } from "../../arguments.ts";
-import { confirmTasks, warnOfGroupSource, warnOfOldOperator } from "../../changes/confirm.ts";
+import { confirmTasks, warnOfGroupSource } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
 import { previewRun, renderTaskPreview } from "../../changes/task_preview.ts";
@@ -136,7 +136,6 @@ async function runNowCommand(
   const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
   const preview = previewRun(schedule.spec.template, devices, fleet.nowMs());
   await warnOfGroupSource(context);
-  await warnOfOldOperator({ runs: [schedule.spec.template] }, context);
   const stop = activeStop(schedule);
   if (stop !== undefined) {
     const risk = "this task may install the same packages on every device, and does not resume the schedule";

@@ -40,7 +40,7 @@ import {
   parseResourceName,
   selectorOption,
 } from "../../arguments.ts";
-import { confirmTasks, warnOfGroupSource, warnOfOldOperator } from "../../changes/confirm.ts";
+import { confirmTasks, warnOfGroupSource } from "../../changes/confirm.ts";
 import { groupsOf, misspelledGroups } from "../../changes/misspelled_groups.ts";
 import { byName, conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
@@ -165,7 +165,6 @@ export async function taskRunCommand(
   const preview = { task: name, ...previewRun(spec, devices, fleet.nowMs()) };
   for (const text of misspelledGroups(spec.allowedGroups, groupsOf(devices))) await note(terminal, `warning: ${text}`);
   await warnOfGroupSource({ fleet, terminal });
-  await warnOfOldOperator({ runs: [spec] }, { fleet, terminal });
   if (!dryRun) {
     await confirmTasks([preview], options, terminal);
     await createTask(store, name, spec);

@@ -2,6 +2,7 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { BUILD_VERSION } from "../../../contracts/core/build_info.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../../contracts/resources/operator_info.ts";
+import { ownFields } from "../../../fleet/resources/known_fields.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { connectAdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { fromBundle } from "../../../testing/builds/from_bundle.ts";
@@ -34,8 +35,14 @@ Deno.test("fleet-operator waits for NATS, creates the buckets, works, and exits 
       const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
       await waitUntil("the device", () => store.get("Device", "d1"));
       const info = await (await bus.bucket(BUCKETS.resources)).get(OPERATOR_INFO_KEY);
-      const { groupSource, version } = operatorInfo(JSON.parse(new TextDecoder().decode(info?.value)), "");
-      assertEquals([version, groupSource], [BUILD_VERSION, "device-spec"]);
+      const recorded = operatorInfo(JSON.parse(new TextDecoder().decode(info?.value)), "");
+      assertEquals(recorded, {
+        version: BUILD_VERSION,
+        form: "source",
+        groupSource: "device-spec",
+        capabilities: ["RebootV1", "ChangeWindowV1", "EmptyGroupDelayV1", "EntrySchemaV6"],
+        ...ownFields(),
+      });
       await bus.close();
       assertEquals(await operator.end("SIGTERM"), 0);
       assertStringIncludes(operator.stderr, "operator stopped");

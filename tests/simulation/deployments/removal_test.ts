@@ -2,7 +2,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { FleetDeploymentSpec } from "../../../contracts/deployments/fleet_deployment.ts";
-import { EMPTY_GROUP_DELAY_V1, OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { REMOVAL_DELAY_MS } from "../../../fleet/deployments/removal.ts";
 import type { StatusReport } from "../../../fleet/status/report.ts";
@@ -111,18 +110,6 @@ removalTest("a script is told and its removal waits, until it repeats the apply 
   }
   assertEquals(removalNotes(await apply(world, TYPO, "--yes")), ["this will remove containers from 3 devices"]);
   assertEquals(await pastsSoon(world), REMOVED);
-});
-
-removalTest("apply does not count on an earlier operator to keep any container", async (world, stop) => {
-  await stop();
-  const { metadata, status } = await world.deployment();
-  assert(status !== undefined);
-  const { placement: _, ...earlier } = status;
-  await world.store.replaceStatus("FleetDeployment", WEB, earlier, metadata.resourceVersion);
-  assertStringIncludes(await apply(world, TYPO, "--dry-run"), "removes its containers at once");
-  assertStringIncludes(await apply(world, EXPRESSIONS), "remove containers from 3 devices");
-  await world.deploy(REVERT);
-  assertEquals(removalNotes(await apply(world, TYPO)), ["this will remove containers from 3 devices"]);
 });
 
 removalTest("a script is told apart which removals wait and which do not", async (world) => {
@@ -420,17 +407,6 @@ pilotTest("a misspelt group waits for the hour, and every report says so", async
   await world.clock.advance(REMOVAL_DELAY_MS);
   await world.untilCondition("Ready AllReady");
   assertEquals(await pastsSoon(world), ONLY_PILOT);
-});
-
-pilotTest("apply promises the hour only as far as the recorded operator grants it", async (world) => {
-  const record = (capabilities: string[]) =>
-    world.bucket(BUCKETS.resources).put(OPERATOR_INFO_KEY, bytesOf({ version: "0.2.0", form: "script", capabilities }));
-  await record([EMPTY_GROUP_DELAY_V1]);
-  assertStringIncludes(await apply(world, ONE_TYPO, "--dry-run"), "the removal is delayed");
-  await record([]);
-  assertStringIncludes(await apply(world, TYPO, "--dry-run"), "the removal is delayed");
-  const warning = "no device is in Edge, and an older operator removes its containers at once";
-  for (const flags of ["--dry-run", ""]) assertStringIncludes(await apply(world, ONE_TYPO, flags), warning);
 });
 
 pilotTest(
