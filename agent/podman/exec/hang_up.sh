@@ -1,6 +1,9 @@
 #!/bin/sh
-# Ends a remote command and its descendants. It runs in the command's container, as the command's user, and needs no
-# other program than `sleep`. Its argument is an entry of the command's environment.
+# Ends a remote command and its descendants. It runs in the command's container, and needs no other program than `sleep`.
+# Usage: hang_up.sh MARK [privileged], where MARK is an entry of the command's environment.
+#
+# Without privileges, the script cannot inspect a process that has changed its user, not even as the container's root. If
+# the command may have such a process, the script ends nothing, and prints "hidden".
 #
 # Process 1 must adopt none of the processes: PostgreSQL takes an adopted child that a signal has ended for a crashed
 # backend, and drops every connection. So each round stops the whole tree, signals only its leaves, and lets their
@@ -47,16 +50,28 @@ read_clock() {
   now=${now%.*}
 }
 
-# Sets root to the command's first process, whose parent is outside the container.
+# Sets root to the command's first process, whose parent is outside the container. Lists the others of that kind in
+# candidates.
 find_root() {
   for path in /proc/[0-9]*; do
     root=${path#/proc/}
-    if ! read_process $root || [ "$parent" != 0 ]; then continue; fi
+    if [ $root = 1 ] || ! read_process $root || [ "$parent" != 0 ]; then continue; fi
     while read -r line || [ -n "$line" ]; do
       case $line in *"$1"*) return 0 ;; esac
     done <"$path/environ"
+    candidates="$candidates $root"
   done
   return 1
+}
+
+# Exits if one of the given processes is hidden from this script, and a privileged script can still be tried.
+require_visible() {
+  [ "$mode" != privileged ] || return 0
+  for pid; do
+    if [ -d /proc/$pid/root ] || ! read_process $pid || [ "$state" = Z ]; then continue; fi
+    echo hidden
+    exit 0
+  done
 }
 
 # Whether a process has detached itself with `nohup JOB` or `setsid JOB &`. One that still reads a pipe or a terminal has
@@ -202,9 +217,13 @@ hold_inputs() {
   hold_inputs "$@"
 }
 
-age=0 rounds=0 tree='' zombies='' signalled=''
+mode=$2 age=0 rounds=0 candidates='' tree='' zombies='' signalled=''
 trap 'kill -s CONT $tree' EXIT
 trap exit HUP INT TERM
 read_clock
 start=$now
-find_root "$1" && freeze && hold_inputs $tree
+if find_root "$1"; then
+  freeze && require_visible $tree && hold_inputs $tree
+else
+  require_visible $candidates
+fi

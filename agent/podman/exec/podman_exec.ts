@@ -2,7 +2,8 @@
  * Runs commands in containers through Podman's API.
  *
  * Closing a command's connection looks to the command like the regular end of its input, at which a restore commits what
- * it has got. So the connection of an interrupted command stays open until the command has been ended.
+ * it has got. So the connection of an interrupted command stays open until the command has ended, however long
+ * that takes.
  *
  * Its output is discarded meanwhile. While output is unread, Podman's monitor process is blocked and does not reap the
  * command, and the container cannot finish stopping.
@@ -29,12 +30,27 @@ const DETACH_KEYS = ["ctrl-^", ..."qzjxkvwqpzfjxgkqvzbwjxyq"].join(",");
 const MARK_VARIABLE = "FLEET_EXEC_ID";
 /** Podman's API cannot signal a command, so a script in the container does that. Its comments would clutter `ps`. */
 const HANG_UP_SCRIPT = hangUpSource.replaceAll(/^ *#.*\n/gm, "");
+/**
+ * The settings of a hang-up that sees every user's processes. The application may be able to write to the folders that its
+ * own environment names, so no program or library may come from those.
+ */
+const PRIVILEGED = {
+  User: "0",
+  Privileged: true,
+  WorkingDir: "/",
+  Env: [
+    "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+    "LD_LIBRARY_PATH=",
+    "LD_PRELOAD=",
+    "BASH_ENV=",
+  ],
+};
 /** How long Podman may take to record a command's exit after its output has ended, in ms. */
 const EXIT_RECORD_MS = 2_000;
 const EXIT_POLL_MS = 100;
 /** How often a command with a slow or stalled reader checks whether its container is exiting, in ms. */
 const STALL_CHECK_MS = 5_000;
-/** How much of the end of standard error is searched for an error of Podman itself, in bytes. */
+/** How much of the end of an output is kept, for example to find an error of Podman itself, in bytes. */
 const TAIL_BYTES = 256;
 
 const START = "start the command";
@@ -44,6 +60,10 @@ const execState = object({ Running: flag, ExitCode: integer(Number.MIN_SAFE_INTE
 
 function interruption(message: string): FleetError {
   return new FleetError(message, { code: "E_EXEC_INTERRUPTED", failureClass: "environment" });
+}
+
+function tailOf(earlier: string, bytes: Uint8Array): string {
+  return earlier.slice(-TAIL_BYTES) + String.fromCharCode(...bytes.subarray(-TAIL_BYTES));
 }
 
 export class PodmanExec implements ContainerExec {
@@ -72,16 +92,10 @@ export class PodmanExec implements ContainerExec {
 
   /** Ends a container's commands, and refuses new ones until the result is disposed. Await it before a stop. */
   async duringStop(containerId: string): Promise<Disposable> {
-    const stopped = Promise.withResolvers<void>();
     this.#stopping.add(containerId);
     const commands = [...this.#commands].filter((command) => command.containerId === containerId);
-    await Promise.all(commands.map((command) => command.endBeforeStop(stopped.promise)));
-    return {
-      [Symbol.dispose]: () => {
-        this.#stopping.delete(containerId);
-        stopped.resolve();
-      },
-    };
+    await Promise.all(commands.map((command) => command.end(STOPPING)));
+    return { [Symbol.dispose]: () => void this.#stopping.delete(containerId) };
   }
 }
 
@@ -99,8 +113,10 @@ class PodmanCommand implements RunningCommand {
   #path = "";
   #needsHangUp = false;
   #hangingUp: Promise<void> | undefined;
-  /** Resolves when the agent has finished stopping the container, if it has begun to. */
-  #containerStopped: Promise<void> | undefined;
+  /** Whether the client has sent all of the input. */
+  #isInputComplete: boolean;
+  /** Resolves when Podman has closed the connection, as it does when the command ends. */
+  #outputEnded: Promise<unknown> = Promise.resolve();
   #isWaitingForSink = false;
 
   constructor(socketPath: string, containerId: string, spec: CommandSpec) {
@@ -108,6 +124,7 @@ class PodmanCommand implements RunningCommand {
     this.#socketPath = socketPath;
     this.#api = new PodmanApi(socketPath);
     this.#spec = spec;
+    this.#isInputComplete = !spec.stdin;
   }
 
   /** Aborts when the agent closes the command's connection. */
@@ -141,7 +158,9 @@ class PodmanCommand implements RunningCommand {
   }
 
   async endInput(): Promise<void> {
-    if (!this.#interrupting.signal.aborted) await this.#socket.closeWrite().catch(() => {});
+    if (this.#interrupting.signal.aborted) return;
+    this.#isInputComplete = true;
+    await this.#socket.closeWrite().catch(() => {});
   }
 
   async resize({ columns, rows }: TerminalSize): Promise<void> {
@@ -159,13 +178,12 @@ class PodmanCommand implements RunningCommand {
     let stderrTail = "";
     const copying = copyOutput(this.#socket, this.#spec.terminal !== undefined, async (kind, bytes) => {
       if (interrupted.aborted) return;
-      if (kind === "stderr") {
-        stderrTail = stderrTail.slice(-TAIL_BYTES) + String.fromCharCode(...bytes.subarray(-TAIL_BYTES));
-      }
+      if (kind === "stderr") stderrTail = tailOf(stderrTail, bytes);
       this.#isWaitingForSink = true;
       await untilAborted(sink(kind, bytes), interrupted).catch((error) => this.#interrupting.abort(error));
       this.#isWaitingForSink = false;
     });
+    this.#outputEnded = copying.catch(() => {});
     await untilAborted(copying, interrupted);
     const isComplete = await copying;
     const code = isComplete ? await this.#exitCode().catch(() => null) : null;
@@ -177,19 +195,15 @@ class PodmanCommand implements RunningCommand {
     return code;
   }
 
-  /** Ends the command. If that fails, its input still does not end before the container has stopped. */
-  endBeforeStop(containerStopped: Promise<void>): Promise<void> {
-    this.#containerStopped = containerStopped;
-    return this.#end(STOPPING);
-  }
-
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#end("the command was abandoned");
-    await this.#containerStopped;
-    this.#detaching.abort(this.#interrupting.signal.reason);
+    await this.end("the command was abandoned");
+    const detach = () => this.#detaching.abort(this.#interrupting.signal.reason);
+    if (this.#isInputComplete) detach();
+    else void this.#outputEnded.then(detach);
   }
 
-  async #end(why: string): Promise<void> {
+  /** Interrupts the command's input and output, and tries to end the command. */
+  async end(why: string): Promise<void> {
     this.#interrupting.abort(interruption(why));
     if (!this.#needsHangUp) return;
     // The hang-up fails if the container has no shell, or has stopped. Nothing else can be done in either case.
@@ -210,13 +224,14 @@ class PodmanCommand implements RunningCommand {
 
   /** Keeps a stalled reader from blocking the restart of a container that has crashed. */
   async #watchWhileStalled(): Promise<void> {
-    while (!this.detached.aborted) {
+    const { signal: interrupted } = this.#interrupting;
+    while (!interrupted.aborted) {
       if (this.#isWaitingForSink && await this.#isContainerExiting()) {
         // The command needs no signal, because it ends with its container.
         this.#needsHangUp = false;
-        return await this.#end("the container has exited");
+        return await this.end("the container has exited");
       }
-      await pause(systemClock, STALL_CHECK_MS, this.detached);
+      await pause(systemClock, STALL_CHECK_MS, interrupted);
     }
   }
 
@@ -228,17 +243,26 @@ class PodmanCommand implements RunningCommand {
     return answer !== null && answer.status !== 200;
   }
 
-  /** Runs the script that ends the command, and waits for it. If the signal aborts, the script goes on by itself. */
+  /** Ends the command with as few privileges as it takes. */
   async #hangUp(signal: AbortSignal): Promise<void> {
-    const path = await this.#create({ Cmd: ["sh", "-c", HANG_UP_SCRIPT, "sh", this.#mark], AttachStdout: true });
-    using socket = await Deno.connect({ transport: "unix", path: this.#socketPath });
-    const running = upgrade(socket, END, `${path}/start`, {}).then(() => copyOutput(socket, false, async () => {}));
-    await untilAborted(running, signal);
+    const Cmd = ["sh", "-c", HANG_UP_SCRIPT, "sh", this.#mark];
+    const output = await this.#run({ Cmd }, signal);
+    if (output.includes("hidden")) await this.#run({ Cmd: [...Cmd, "privileged"], ...PRIVILEGED }, signal);
   }
 
-  /** Creates an exec session as the command's user, and returns its path. */
+  /** Runs a script beside the command, and returns the end of its output. If the signal aborts, the script goes on. */
+  async #run(settings: Readonly<Record<string, unknown>>, signal: AbortSignal): Promise<string> {
+    const path = await this.#create({ ...settings, AttachStdout: true });
+    using socket = await Deno.connect({ transport: "unix", path: this.#socketPath });
+    let output = "";
+    const sink: OutputSink = async (_, bytes) => void (output = tailOf(output, bytes));
+    await untilAborted(upgrade(socket, END, `${path}/start`, {}).then(() => copyOutput(socket, false, sink)), signal);
+    return output;
+  }
+
+  /** Creates an exec session, by default as the command's user, and returns its path. */
   async #create(settings: Readonly<Record<string, unknown>>): Promise<string> {
-    const body = { ...settings, User: this.#spec.user };
+    const body = { User: this.#spec.user, ...settings };
     const path = `${containerPath(this.containerId)}/exec`;
     const answer = await this.#api.expect({ what: START, method: "POST", path, body }, [201]);
     const { Id } = decodeAnswer(START, object({ Id: anyString }), answer);

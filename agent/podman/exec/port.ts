@@ -14,8 +14,8 @@ export const HANG_UP_MS = 10_000;
 export type OutputSink = (kind: "data" | "stderr", bytes: Uint8Array) => Promise<void>;
 
 /**
- * A started command. Disposing of it ends the command, if the container has a shell with which to do that, and only then
- * ends its input.
+ * A started command. Disposing of it ends the command, if the container has a shell with which to do that. An input
+ * that the client has not ended stays open for as long as the command and the agent run.
  */
 export interface RunningCommand extends AsyncDisposable {
   /** Writes input. Input that the command no longer takes is dropped. */

@@ -1,6 +1,6 @@
 /** `fleetctl exec` with a real NATS server and a real Podman. The lab's scenario `support` covers a real terminal. */
 import { randomBytes } from "node:crypto";
-import { assert, assertEquals, assertMatch } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
 import { PodmanOutput } from "../../../agent/logs/container_output.ts";
 import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import hangUp from "../../../agent/podman/exec/hang_up.sh" with { type: "text" };
@@ -27,7 +27,8 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
   const podman = stack.adopt(await PodmanService.start(), (service) => service.close());
   const { image, socket } = podman;
   const labels = Object.entries(labelsOf(OWNER)).map(([key, value]) => `--label=${key}=${value}`);
-  const id = (await podman.podman("run", "-d", "--name=web.app", ...labels, image, "sleep", "3600")).stdout.trim();
+  const settings = ["--name=web.app", "--env=PATH=/tmp/bin:/bin", ...labels];
+  const id = (await podman.podman("run", "-d", ...settings, image, "sleep", "3600")).stdout.trim();
   const commands = new PodmanExec(socket);
   const engine = new PodmanEngine(socket, { commands });
   const own = new PodmanOutput({ socket, deviceId: "d", fileSystem: osFileSystem });
@@ -56,12 +57,16 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     waitUntil("the command's end", async () => (await leftovers()).length === jobs.length, 30_000, 200).catch(
       async () => assertEquals(await leftovers(), jobs),
     );
-  /** Starts a command whose input stays open. It leaves `/tmp/committed` behind if it sees that input end. */
-  const startRestore = async (flags: string[] = []) => {
+  /**
+   * Starts a command whose input stays open. It leaves `/tmp/committed` behind if it sees that input end.
+   *
+   * @param wrap Builds the command around the script that restores
+   */
+  const startRestore = async (flags: string[] = [], wrap = (script: string) => script) => {
     const stdio = new MemoryStdio();
     stdio.stdin.read = () => new Promise(() => {});
     const restore = `(trap "" HUP; echo started; while read -r row; do :; done; : >/tmp/committed)`;
-    const running = start(`cat | ${restore}`, ["-i", ...flags], stdio);
+    const running = start(wrap(`cat | ${restore}`), ["-i", ...flags], stdio);
     await waitUntil("the restore", () => stdio.stdout.bytes.length > 0);
     return running;
   };
@@ -139,6 +144,26 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     await untilOnlyLeft();
     await assertNotCommitted();
   });
+  for (
+    const [who, wrap] of [
+      ["the command", (script: string) => `exec busybox su app -c '${script}'`],
+      ["a child of the command", (script: string) => `busybox su app -c '${script}'; true`],
+    ] as const
+  ) {
+    await t.step(`ends a pipeline before its input if ${who} has changed its user`, async () => {
+      // The privileged hang-up must not run a program that the application has put into its own PATH.
+      await inside(`echo app:x:7:7::/:/bin/sh >>/etc/passwd; busybox mkdir -p /tmp/bin
+        printf '%s\\n' '#!/bin/sh' 'busybox grep CapEff /proc/$$/status >>/tmp/capabilities' 'exec /bin/sh "$@"' >/tmp/bin/sh
+        busybox chmod +x /tmp/bin/sh`);
+      const { exited, interrupt } = await startRestore([], wrap);
+      interrupt();
+      assertEquals(await exited, 130);
+      await untilOnlyLeft();
+      await assertNotCommitted();
+      const ordinary = await inside("busybox rm /tmp/bin/sh; busybox grep CapEff /proc/1/status");
+      assertEquals(await inside("busybox sort -u /tmp/capabilities"), ordinary);
+    });
+  }
   await t.step("leaves alone the jobs that have detached themselves", async () => {
     // The second job does what nohup does, which Debian's BusyBox lacks.
     const jobs = `busybox setsid /bin/sleep 701 & (trap "" HUP; exec /bin/sleep 702) & (/bin/sleep 703 &)`;
@@ -189,8 +214,20 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     assertEquals(await exited, 5);
     assertMatch((await run("true")).err, /the container is not running/);
   });
-  await t.step("ends no input when the agent stops a container, even one without a shell", async () => {
+  await t.step("keeps the input of a command open if it cannot end that command", async () => {
     await engine.start(id);
+    const spec = { command: ["busybox", "env", "-i", "sh", "-c", "echo; cat; : >/tmp/committed"], stdin: true };
+    const command = await commands.start(id, spec, new AbortController().signal);
+    const started = Promise.withResolvers<void>();
+    const waiting = command.wait(async () => started.resolve());
+    await started.promise;
+    await Promise.all([assertRejects(() => waiting), command[Symbol.asyncDispose]()]);
+    // Another command takes much longer than an end of input would take to arrive.
+    await run("true");
+    await assertNotCommitted();
+    assertMatch((await leftovers()).join("\n"), / cat$/m);
+  });
+  await t.step("ends no input when the agent stops a container, even one without a shell", async () => {
     const { exited, terminal } = await startRestore();
     await inside("busybox rm /bin/sh");
     await engine.stop(id, true);
