@@ -39,8 +39,8 @@ export type ExportRequest = Decoded<typeof exportRequest>;
 const importRequest = object({
   deployment: described("The deployment in the archive's index.", resourceName),
   volumes: described("The volumes in that index.", volumeNames),
-  dataBytes: described("The sum of their sizes.", integer(0)),
-  files: described("The sum of their files.", integer(0)),
+  dataBytes: described("The space that the archive takes once it is unpacked.", integer(0)),
+  files: described("The number of its files and folders.", integer(0)),
   sizeBytes: described("The size of the archive.", integer(0)),
   sha256: described("The archive's SHA-256.", sha256Hex),
 });

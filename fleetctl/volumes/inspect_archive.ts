@@ -15,6 +15,7 @@ import {
 } from "../../contracts/support/volume_archive.ts";
 import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
 import { BLOCK_BYTES, parseHeader, TYPE } from "../images/layer_archive.ts";
+import { type UnpackedSize, UnpackedSizeMeter } from "./unpacked_size.ts";
 
 /** How much of a tar's start and end is kept, besides the index, in bytes. GNU tar pads a tar by up to 10 KiB. */
 const MARGIN_BYTES = 64 * 1_024;
@@ -27,6 +28,7 @@ export interface InspectedArchive {
   readonly index: ArchiveIndex;
   readonly sha256: string;
   readonly sizeBytes: number;
+  readonly unpacked: UnpackedSize;
 }
 
 interface Inspection {
@@ -37,7 +39,7 @@ interface Inspection {
 }
 
 /**
- * Reads an archive to its end, and returns its index and digest.
+ * Reads an archive to its end, and returns its index, digest and sizes.
  *
  * @throws {FleetError} `E_ARCHIVE` if it is cut, damaged or no archive of volumes; also whatever `chunks` throws
  */
@@ -51,6 +53,7 @@ export async function inspectArchive(
   const { createGunzip } = await import("node:zlib");
   const digest = new Sha256Stream(Infinity);
   const ends = new TarEnds();
+  const meter = new UnpackedSizeMeter();
   let index: ArchiveIndex | undefined;
 
   async function* hashed() {
@@ -63,6 +66,7 @@ export async function inspectArchive(
   async function readTar(tar: AsyncIterable<Buffer>) {
     for await (const chunk of tar) {
       ends.add(chunk);
+      meter.add(chunk);
       onProgress(ends.sizeBytes);
       // Read the index early, so that a large foreign file is refused at once.
       if (ends.sizeBytes >= HEAD_BYTES) index ??= readIndex(ends.head(), refusal);
@@ -76,7 +80,7 @@ export async function inspectArchive(
   }
   index ??= readIndex(ends.head(), refusal);
   if (!hasEndMarker(ends.tail())) throw refusal(`${CUT} (its last member is not ${ARCHIVE_END_NAME})`);
-  return { index, sha256: digest.hex(), sizeBytes: digest.sizeBytes };
+  return { index, sha256: digest.hex(), sizeBytes: digest.sizeBytes, unpacked: meter.size };
 }
 
 /** Keeps the first and the last bytes of a tar. */

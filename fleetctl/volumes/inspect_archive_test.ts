@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import { createHash, randomBytes } from "node:crypto";
 import { gzipSync } from "node:zlib";
-import { assert, assertEquals, assertRejects, assertStrictEquals } from "@std/assert";
+import { assert, assertObjectMatch, assertRejects, assertStrictEquals } from "@std/assert";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { ARCHIVE_END_NAME, ARCHIVE_INDEX_NAME } from "../../contracts/support/volume_archive.ts";
 import { bytes } from "../../testing/bytes.ts";
@@ -29,7 +29,7 @@ Deno.test("an archive gives its index and digest, whatever its size and tar form
     const archive = await sampleArchive(tar);
     const sha256 = createHash("sha256").update(archive).digest("hex");
     const expected = { index: SAMPLE_INDEX, sha256, sizeBytes: archive.length };
-    assertEquals(await inspectArchive(chunksOf(archive), OPTIONS), expected);
+    assertObjectMatch(await inspectArchive(chunksOf(archive), OPTIONS), expected);
   }
 });
 

@@ -18,10 +18,10 @@ export interface SwapReview extends Consequence {
   readonly warnings: readonly string[];
 }
 
-export function importRequest({ index, sha256, sizeBytes }: InspectedArchive): ImportRequest {
-  const sum = (field: "files" | "sizeBytes") => index.volumes.reduce((total, volume) => total + volume[field], 0);
+export function importRequest({ index, sha256, sizeBytes, unpacked }: InspectedArchive): ImportRequest {
+  const { files, sizeBytes: dataBytes } = unpacked;
   const volumes = index.volumes.map(({ name }) => name);
-  return { deployment: index.deployment, volumes, dataBytes: sum("sizeBytes"), files: sum("files"), sizeBytes, sha256 };
+  return { deployment: index.deployment, volumes, dataBytes, files, sizeBytes, sha256 };
 }
 
 /** Says where an archive is from: `shop on till-7 at 2027-01-31T03:00:00.000Z`. */

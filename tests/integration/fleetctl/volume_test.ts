@@ -228,7 +228,8 @@ Deno.test("an import says what it replaces, needs a confirmation, and sends the 
 
   const { code, out } = await run(line, answering(true));
   assertEquals([code, out], [EXIT.ok, "imported data into d1\nweb was stopped for 1.2s\n"]);
-  const sizes = { dataBytes: 4_096, files: 2, sizeBytes: ARCHIVE.length };
+  // The archive's index claims 4,096 bytes in 2 files.
+  const sizes = { dataBytes: 149 * 4_096, files: 4, sizeBytes: ARCHIVE.length };
   assertEquals(device.transfers, [{ import: { deployment: "web", volumes: ["data"], ...sizes, sha256: SHA256 } }]);
   assertEquals(device.archive, ARCHIVE);
   assertMatch((await run("describe device d1")).out, /VolumeImport +the export of web on till-7 at 2027-01-31/);
