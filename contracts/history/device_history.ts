@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { type Decoded, integer, list, object, optional } from "../core/codec.ts";
+import { type Decoded, integer, list, object, oneOfOr, optional } from "../core/codec.ts";
 import { sha256Hex } from "../core/digest.ts";
 import { detail, deviceId, instant, reason } from "../core/formats.ts";
 import { changeAuthor } from "./history_records.ts";
@@ -26,6 +26,12 @@ const deviceEvent = object({
   label: optional(detail),
   /** The particulars for people, such as `site=hall (was lab)`. */
   detail: optional(detail),
+  /**
+   * How an export, an import or an undo of volumes has ended. The record is written before the transfer, and stays
+   * `Unknown` unless `fleetctl` learns more. After `Refused`, `Failed` and `Interrupted`, no volume has changed and no
+   * file was written.
+   */
+  outcome: optional(oneOfOr(["Unknown", "Done", "Refused", "Failed", "Interrupted"], "Unknown")),
 });
 /** One thing that a person has done to a device. */
 export type DeviceEvent = Decoded<typeof deviceEvent>;

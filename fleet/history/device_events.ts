@@ -98,10 +98,22 @@ export async function storeDeviceChanges(
 ): Promise<void> {
   const shards = Map.groupBy(changes, ({ deviceId, events }) => deviceRecordPrefix(deviceId, events));
   await Promise.all(Array.from(shards, async ([prefix, ofShard]) => {
-    for (const record of packRecords(stamp, ofShard)) {
-      await history.put(`${prefix}.${crypto.randomUUID()}`, new TextEncoder().encode(JSON.stringify(record)));
-    }
+    for (const record of packRecords(stamp, ofShard)) await put(history, `${prefix}.${crypto.randomUUID()}`, record);
   }));
+}
+
+/** Writes one event to the history. It replaces the event that was written with the same `id`. */
+export async function storeDeviceEvent(
+  history: Pick<KvBucket, "put">,
+  stamp: DeviceHistoryStamp,
+  { deviceId, event, id }: { readonly deviceId: string; readonly event: DeviceEvent; readonly id: string },
+): Promise<void> {
+  const record = { schema: HISTORY_SCHEMA, ...stamp, changes: [{ devices: [deviceId], events: [event] }] };
+  await put(history, `${deviceRecordPrefix(deviceId, [event])}.${id}`, record);
+}
+
+async function put(history: Pick<KvBucket, "put">, key: string, record: DeviceRecord): Promise<void> {
+  await history.put(key, new TextEncoder().encode(JSON.stringify(record)));
 }
 
 /**
@@ -121,16 +133,16 @@ export function entriesOf(deviceId: string, records: readonly DeviceRecord[]): D
 type HistoryRow = [DeviceHistoryEntry, ...DeviceHistoryEntry[]];
 
 /**
- * Gives one row to each person's repeated commands, one to their forwarded ports and one to their exports, which would
- * otherwise push all changes out of sight. No row reaches across a change, so the rows still show who was there before
- * and after it.
+ * Gives one row to each person's repeated commands, one to their forwarded ports and one to their exports with each
+ * outcome, which would otherwise push all changes out of sight. No row reaches across a change, so the rows still show
+ * who was there before and after it.
  */
 function historyRows(entries: readonly DeviceHistoryEntry[]): HistoryRow[] {
   const rows: HistoryRow[] = [];
   const open = new Map<string, HistoryRow>();
   for (const entry of entries) {
     if (!SESSION_ACTIONS.includes(entry.action)) open.clear();
-    const key = `${entry.action} ${authorText(entry.author)}`;
+    const key = `${actionText(entry)} ${authorText(entry.author)}`;
     const row = open.get(key);
     if (row !== undefined) {
       row.push(entry);
@@ -141,6 +153,10 @@ function historyRows(entries: readonly DeviceHistoryEntry[]): HistoryRow[] {
     rows.push(first);
   }
   return rows;
+}
+
+function actionText({ action, outcome }: DeviceEvent): string {
+  return withDetail(action, outcome === "Unknown" ? "outcome unknown" : outcome?.toLowerCase());
 }
 
 function rowDetail(row: HistoryRow): string | undefined {
@@ -158,7 +174,7 @@ export function deviceHistorySection(entries: readonly DeviceHistoryEntry[], now
   const table = tableBlock(rows.slice(0, LISTED_MAX), [
     { title: "AT", cell: ([{ at }]) => instantWithAge(at, nowMs) },
     { title: "BY", cuttable: true, cell: ([{ author }]) => authorText(author) },
-    { title: "ACTION", cell: ([{ action }]) => action },
+    { title: "ACTION", cell: ([entry]) => actionText(entry) },
     { title: "DETAIL", cuttable: true, cell: rowDetail },
   ]);
   return section("History", table, unlistedBlock(rows, LISTED_MAX));

@@ -8,30 +8,39 @@ import { isFleetError } from "../../contracts/core/errors.ts";
 import { instantAt } from "../../contracts/core/formats.ts";
 import type { DeviceEvent } from "../../contracts/history/device_history.ts";
 import type { ChangeAuthor } from "../../contracts/history/history_records.ts";
-import { storeDeviceChanges } from "../../fleet/history/device_events.ts";
+import { storeDeviceEvent } from "../../fleet/history/device_events.ts";
 import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
 import { readBrokerTimeMs } from "../../lib/bus/client/nats_bus.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { note, type Terminal } from "../render/terminal.ts";
 
-interface Session {
-  readonly deviceId: string;
-  readonly author: ChangeAuthor;
-  readonly event: DeviceEvent;
-}
+/** The entry of one session in a device's history. */
+export class SessionRecord {
+  readonly #core: BusCore;
+  readonly #terminal: Terminal;
+  readonly #deviceId: string;
+  readonly #author: ChangeAuthor;
+  readonly #id = crypto.randomUUID();
+  #at: string | undefined;
 
-/** Records a session. Only warns if the write fails, because a full history must not keep anyone from a repair. */
-export async function recordSession(
-  core: BusCore,
-  terminal: Terminal,
-  { author, deviceId, event }: Session,
-): Promise<void> {
-  try {
-    const nowMs = await readBrokerTimeMs(core);
-    const stamp = { at: instantAt(nowMs), author };
-    await storeDeviceChanges(new NatsBucket(core, BUCKETS.taskHistory), stamp, [{ deviceId, events: [event] }]);
-  } catch (error) {
-    if (!isFleetError(error)) throw error;
-    await note(terminal, `warning: the history will not show this request: ${error.message}`);
+  constructor(core: BusCore, terminal: Terminal, deviceId: string, author: ChangeAuthor) {
+    this.#core = core;
+    this.#terminal = terminal;
+    this.#deviceId = deviceId;
+    this.#author = author;
+  }
+
+  /** Writes or replaces the entry. Only warns if that fails, because a full history must not keep anyone from a repair. */
+  async write(event: DeviceEvent): Promise<void> {
+    const missing = this.#at === undefined ? "this request" : "the outcome";
+    try {
+      this.#at ??= instantAt(await readBrokerTimeMs(this.#core));
+      const history = new NatsBucket(this.#core, BUCKETS.taskHistory);
+      const stamp = { at: this.#at, author: this.#author };
+      await storeDeviceEvent(history, stamp, { deviceId: this.#deviceId, event, id: this.#id });
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      await note(this.#terminal, `warning: the history will not show ${missing}: ${error.message}`);
+    }
   }
 }

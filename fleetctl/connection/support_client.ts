@@ -15,7 +15,7 @@ import {
 import { decodeFrame } from "../../contracts/support/frames.ts";
 import { supportRefusal } from "../../contracts/support/permissions.ts";
 import { DeviceRequests } from "../../fleet/requests/device_requests.ts";
-import { onAbort } from "../../lib/async.ts";
+import { onAbort, untilAborted } from "../../lib/async.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { openChannel } from "../../lib/bus/messaging/channel.ts";
 import { systemClock } from "../../lib/deadline.ts";
@@ -94,7 +94,9 @@ export class SupportClient {
   }
 
   async #run<T>(request: SupportRequest, work: (stream: Stream) => Promise<T>): Promise<T> {
-    const { down, up } = streamRoutes(this.#options.deviceId, await this.#requestStream());
+    const token = this.#requestStream();
+    await untilAborted(token, this.#closing.signal);
+    const { down, up } = streamRoutes(this.#options.deviceId, await token);
     const routes = { incoming: up, outgoing: down };
     using stream = new Stream((listener) => openChannel(this.#core, routes, listener), systemClock);
     using _ = onAbort(this.#closing.signal, () => stream[Symbol.dispose]());

@@ -5,10 +5,10 @@
  */
 import type { Command } from "commander";
 import { volumeName } from "../../../contracts/containers/podman_workload.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
-import { bounded } from "../../../contracts/core/formats.ts";
 import type { ExportRequest, VolumePlan } from "../../../contracts/support/volume_transfers.ts";
-import { age, byteSize, duration } from "../../../fleet/display/format.ts";
+import { age, byteSize, duration, joined } from "../../../fleet/display/format.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import type { Stream } from "../../../lib/bus/stream/stream.ts";
 import type { WritableFile } from "../../../lib/durable/file_system.ts";
@@ -24,7 +24,7 @@ import { bytesOfTotal, withTerminalProgress } from "../../volumes/progress.ts";
 import { awaitRemoval } from "../../volumes/retired_device.ts";
 import { readSoakLeftMs } from "../../volumes/soak.ts";
 import { readData, readPlan, readUntil, requestPlan, requireTransfers } from "../../volumes/transfer.ts";
-import { type SupportConnection, withSupportConnection } from "./support_session.ts";
+import { type SupportConnection, type TransferState, withSupportConnection } from "./support_session.ts";
 
 const HELP = `
 The device stops the deployment, copies its named volumes to its own disk, starts the deployment again, and
@@ -73,33 +73,18 @@ async function exportCommand(options: ExportOptions, runner: CommandRunner): Pro
   const { signal, terminal } = runner.world;
   signal.throwIfAborted();
   const { exists } = await checkTarget(options.output);
-  if (options.dryRun) {
-    return await withSupportConnection(runner, options, async (connection) => {
-      await reviewExport({ ...options, exists }, connection, runner);
-    });
-  }
-  // The file is opened outside the connection, so that it is also removed when an interrupt abandons the transfer.
-  const exported = await writeArchive(
-    options.output,
-    (file) =>
-      withSupportConnection(runner, options, async (connection) => {
-        const request = await reviewExport({ ...options, exists }, connection, runner);
-        const detail = request.only === undefined
-          ? request.deployment
-          : `${request.deployment}: ${request.only.join(", ")}`;
-        await connection.record({ action: "VolumeExport", detail: bounded(detail) });
-        return await withTerminalProgress(
-          terminal,
-          "exporting",
-          (report) =>
-            connection.client.withStream(
-              { volumes: { export: request } },
-              (stream) => receive(stream, file, options.deviceId, report),
-            ),
-        );
-      }),
-  );
-  await printResult(exported, options, terminal);
+  const exported = await withSupportConnection(runner, options, async (connection) => {
+    const { client, recordTransfer } = connection;
+    const request = await reviewExport({ ...options, exists }, connection, runner);
+    if (options.dryRun) return undefined;
+    const detail = joined([request.deployment, request.only?.join(", ")], ": ");
+    const event = defined({ action: "VolumeExport", detail });
+    const state: TransferState = { isDone: false };
+    const follow = (report: ProgressReporter) =>
+      client.withStream({ volumes: { export: request } }, (stream) => receive(stream, options, state, report));
+    return await recordTransfer(event, state, () => withTerminalProgress(terminal, "exporting", follow));
+  });
+  if (exported !== undefined) await printResult(exported, options, terminal);
 }
 
 /** Checks that the export can be made, says what it leaves out, and asks for confirmation. Returns the request. */
@@ -147,26 +132,28 @@ async function consultFleet(
   return { manifest: deployment?.spec.podmanV0.containers, isRetired };
 }
 
-/** Follows an export on its stream, and checks the archive while writing it to the file. */
+/** Follows an export on its stream, and keeps `state` up to date. */
 async function receive(
   stream: Stream,
-  file: WritableFile,
-  deviceId: string,
+  { deviceId, output }: ExportOptions,
+  state: TransferState,
   report: ProgressReporter,
 ): Promise<Exported> {
   const plan = await readPlan(stream);
   report("the device is copying");
   const { stoppedMs, tarBytes } = await readUntil("sending", stream);
-  async function* written() {
+  async function* writtenTo(file: WritableFile) {
     for await (const chunk of readData(stream)) {
       await file.write(chunk);
       yield chunk;
     }
   }
-  const { sizeBytes } = await inspectArchive(written(), {
-    what: `accept the archive that ${deviceId} has sent`,
-    onProgress: (doneBytes) => report(`received ${bytesOfTotal(doneBytes, tarBytes)}`),
-  });
+  const { sizeBytes } = await writeArchive(output, (file) =>
+    inspectArchive(writtenTo(file), {
+      what: `accept the archive that ${deviceId} has sent`,
+      onProgress: (doneBytes) => report(`received ${bytesOfTotal(doneBytes, tarBytes)}`),
+    }));
+  state.isDone = true;
   return { plan, sizeBytes, stoppedMs };
 }
 

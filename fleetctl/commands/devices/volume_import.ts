@@ -32,7 +32,7 @@ import { inspectArchive } from "../../volumes/inspect_archive.ts";
 import { bytesOfTotal, withTerminalProgress } from "../../volumes/progress.ts";
 import { archiveOrigin, importRequest, reviewImport, reviewUndo, type SwapReview } from "../../volumes/swap_plan.ts";
 import { readEnd, readPlan, readUntil, requestPlan, requireTransfers } from "../../volumes/transfer.ts";
-import { withSupportConnection } from "./support_session.ts";
+import { type TransferState, withSupportConnection } from "./support_session.ts";
 
 const HELP = `
 The device receives and checks the whole archive. Then it stops the deployment, swaps all volumes or none, and
@@ -68,8 +68,7 @@ interface Swap {
 }
 
 /** What `fleetctl` knows of a swap. It outlives the stream, so that an interrupted command can still report it. */
-interface SwapState {
-  volumes: "unchanged" | "unknown" | "swapped";
+interface SwapState extends TransferState {
   stoppedMs?: number | undefined;
 }
 
@@ -131,8 +130,9 @@ function undoOn(deviceId: string): Swap {
 async function swapCommand(swap: Swap, options: ImportOptions, runner: CommandRunner): Promise<void> {
   const { terminal } = runner.world;
   const { deviceId } = options;
-  const state: SwapState = { volumes: "unchanged" };
-  const outcome = await withSupportConnection(runner, { deviceId, what: swap.what }, async ({ client, record }) => {
+  const state: SwapState = { isDone: false };
+  const outcome = await withSupportConnection(runner, { deviceId, what: swap.what }, async (connection) => {
+    const { client, recordTransfer } = connection;
     await requireTransfers(client);
     const plan = await requestPlan(client, swap.request);
     const review = swap.review(plan);
@@ -141,13 +141,11 @@ async function swapCommand(swap: Swap, options: ImportOptions, runner: CommandRu
     await reviewConsequence(review, options, terminal);
     if (options.dryRun) return undefined;
 
-    await record(swap.event(plan));
     const volumes = defined({ ...swap.request, previousAt: plan.previous?.displacedAt });
-    return await withTerminalProgress(
-      terminal,
-      "changing the volumes",
-      (report) => client.withStream({ volumes }, (stream) => followSwap(stream, swap, state, report)),
-    );
+    const follow = (report: ProgressReporter) =>
+      client.withStream({ volumes }, (stream) => followSwap(stream, swap, state, report));
+    const work = () => withTerminalProgress(terminal, "changing the volumes", follow);
+    return await recordTransfer(swap.event(plan), state, work);
   }).catch(async (error) => {
     const warning = unfinishedText(deviceId, state);
     if (warning !== undefined) await note(terminal, `warning: ${warning}`);
@@ -170,22 +168,23 @@ async function swapCommand(swap: Swap, options: ImportOptions, runner: CommandRu
 /** Follows a swap on its stream to the end, and keeps `state` up to date. */
 async function followSwap(stream: Stream, swap: Swap, state: SwapState, report: ProgressReporter) {
   // An undo needs no data, so the device can begin it before its first report has arrived.
-  if (swap.request.undo) state.volumes = "unknown";
+  if (swap.request.undo) state.isDone = "unknown";
   let hasBegun = false;
   try {
     const plan = await readPlan(stream);
     await swap.send(stream, report);
-    state.volumes = "unknown";
+    state.isDone = "unknown";
     const { problem } = await readUntil("ended", stream, ({ step, stoppedMs }) => {
       hasBegun ||= step === "swapping";
-      if (step === "starting" || step === "ended") state.volumes = "swapped";
+      if (step === "starting" || step === "ended") state.isDone = true;
       state.stoppedMs ??= stoppedMs;
       report(STEP_TEXTS[step] ?? "");
     });
+    if (problem !== undefined) state.remark = "the deployment did not start with this data";
     await readEnd(stream);
     return { plan, problem };
   } catch (error) {
-    if (!hasBegun && isRefusal(error)) state.volumes = "unchanged";
+    if (!hasBegun && isRefusal(error)) state.isDone = false;
     throw error;
   }
 }
@@ -197,9 +196,9 @@ function isRefusal(error: unknown): boolean {
 }
 
 /** Says what has become of the volumes when a command ends early. Undefined if they are as they were. */
-function unfinishedText(deviceId: string, { volumes }: SwapState): string | undefined {
-  if (volumes === "unchanged") return undefined;
-  if (volumes === "swapped") {
+function unfinishedText(deviceId: string, { isDone }: SwapState): string | undefined {
+  if (isDone === false) return undefined;
+  if (isDone === true) {
     return `${deviceId} has swapped the volumes, and starts the deployment by itself; ` +
       `to go back, run: ${undoCommand(deviceId)}`;
   }

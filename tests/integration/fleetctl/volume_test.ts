@@ -50,7 +50,9 @@ async function openFleet(stack: AsyncDisposableStack) {
     return { code, out: terminal.stdout, err: terminal.stderr };
   }
   const files = () => Array.from(Deno.readDirSync(folder), ({ name }) => name);
-  return { bus, device, file: `${folder}/web.tgz`, files, folder, run };
+  /** The actions in the device's history, oldest first. */
+  const actions = async () => (await run("describe device d1")).out.match(/Volume\w+ \(.*?\)/g)?.reverse();
+  return { actions, bus, device, file: `${folder}/web.tgz`, files, folder, run };
 }
 
 function answering(answer: boolean): MemoryTerminal {
@@ -85,7 +87,7 @@ Deno.test("an export writes a private file, says what it holds and leaves out, a
   const terminal = answering(true);
   await run(`volume export d1 web -o ${file}`, terminal);
   assertMatch(terminal.questions.join(), /and replace \S+web\.tgz/);
-  assertMatch((await run("describe device d1")).out, /VolumeExport +web; 2 times since/);
+  assertMatch((await run("describe device d1")).out, /VolumeExport \(done\) +web; 2 times since/);
 });
 
 Deno.test("an export needs neither a workload on the device nor a manifest", async () => {
@@ -102,7 +104,7 @@ Deno.test("an export needs neither a workload on the device nor a manifest", asy
 
 Deno.test("an export that fails or is interrupted leaves the earlier file, and no other", async () => {
   await using stack = new AsyncDisposableStack();
-  const { device, file, files, run } = await openFleet(stack);
+  const { actions, device, file, files, run } = await openFleet(stack);
   await Deno.writeTextFile(file, "yesterday");
   const fails = async (code: number, says: RegExp, signal?: AbortSignal) => {
     const result = await run(`volume export d1 web -o ${file}`, undefined, signal);
@@ -128,6 +130,7 @@ Deno.test("an export that fails or is interrupted leaves the earlier file, and n
   };
   await fails(EXIT.interrupted, /^$/, interrupt.signal);
   await waitUntil("the device to hear of the interrupt", () => deviceEnd?.ended.aborted);
+  assertEquals(await actions(), ["failed", "refused", "interrupted"].map((outcome) => `VolumeExport (${outcome})`));
 });
 
 Deno.test("bad arguments and files are refused before the device is asked", async () => {
@@ -232,7 +235,10 @@ Deno.test("an import says what it replaces, needs a confirmation, and sends the 
   const sizes = { dataBytes: 149 * 4_096, files: 4, sizeBytes: ARCHIVE.length };
   assertEquals(device.transfers, [{ import: { deployment: "web", volumes: ["data"], ...sizes, sha256: SHA256 } }]);
   assertEquals(device.archive, ARCHIVE);
-  assertMatch((await run("describe device d1")).out, /VolumeImport +the export of web on till-7 at 2027-01-31/);
+  assertMatch(
+    (await run("describe device d1")).out,
+    /VolumeImport \(done\) +the export of web on till-7 at 2027-01-31/,
+  );
 });
 
 Deno.test("an import warns of what is lost for good, also with --yes, and tells the device what it has shown", async () => {
@@ -264,12 +270,12 @@ Deno.test("an undo names the volumes and the date, and says that it keeps what i
   assertStringIncludes(err, "the present content is kept for 7 days");
   assertEquals([code, out.split("\n")[0]], [EXIT.ok, "brought back the previous content of data on d1"]);
   assertEquals(device.transfers, [{ undo: true, previousAt: PREVIOUS.displacedAt }]);
-  assertMatch((await run("describe device d1")).out, /VolumeUndo +data/);
+  assertMatch((await run("describe device d1")).out, /VolumeUndo \(done\) +data/);
 });
 
 Deno.test("an import that ends badly says truthfully what has become of the volumes", async () => {
   await using stack = new AsyncDisposableStack();
-  const { device, file, run } = await openFleet(stack);
+  const { actions, device, file, run } = await openFleet(stack);
   await Deno.writeFile(file, ARCHIVE);
   const line = `volume import d1 -f ${file} --yes`;
   const mayHave = /d1 may have swapped the volumes; .* fleetctl volume import d1 --undo --dry-run\n/;
@@ -277,6 +283,7 @@ Deno.test("an import that ends badly says truthfully what has become of the volu
 
   for (
     const [before, code, isUnknown] of [
+      [{ planned: closing("Busy", "another export or import is under way") }, EXIT.conflict, false],
       [{ data: lost }, EXIT.unreachable, false],
       [{ swapping: closing("Failed", "the disk is full") }, EXIT.error, false],
       [{ swapping: lost }, EXIT.unreachable, true],
@@ -305,6 +312,9 @@ Deno.test("an import that ends badly says truthfully what has become of the volu
   assertEquals(code, EXIT.error);
   assert(out.startsWith("imported data into d1\n"));
   assertMatch(err, /migrate exited with 1\n.*run: fleetctl volume import d1 --undo\n$/);
+  const outcomes = ["refused", "interrupted", "failed", ...Array(3).fill("outcome unknown"), "done"];
+  assertEquals(await actions(), outcomes.map((outcome) => `VolumeImport (${outcome})`));
+  assertMatch((await run("describe device d1")).out, /\(done\) .*; the deployment did not start with this data\n/);
 });
 
 Deno.test("the agent's service carries an archive both ways for a replaced device, given the grant and the login", async () => {
