@@ -142,6 +142,7 @@ export const ENTRY_FIELDS: FieldSchemas<DesiredDeployment> = {
   version: IGNORABLE,
   revision: IGNORABLE,
   rollBack: IGNORABLE,
+  isUndo: IGNORABLE,
   startBy: IGNORABLE,
   next: { version: IGNORABLE, images: { image: IGNORABLE, pullPolicy: IGNORABLE } },
   podmanV0: { containers: CONTAINER_FIELDS },

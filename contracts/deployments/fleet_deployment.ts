@@ -249,6 +249,7 @@ const header = {
   version: optional(shortText),
   revision: optional(integer(1)),
   rollBack: optional(flag),
+  isUndo: optional(flag),
   startBy: optional(instant),
   next: optional(object({
     version: shortText,
@@ -276,6 +277,8 @@ export type DesiredEntry = {
    * a volume.
    */
   readonly rollBack?: boolean;
+  /** True if this workload undoes an unfinished change. The device then stops waiting for that change's migration. */
+  readonly isUndo?: boolean;
   /** The end of the change window, by the server's clock. After it, the device replaces no containers that run well. */
   readonly startBy?: string;
   /** The workload that waits for the change window. */
@@ -320,6 +323,8 @@ export type DesiredDeployment = {
    * a volume.
    */
   readonly rollBack?: boolean;
+  /** True if this workload undoes an unfinished change. The device then stops waiting for that change's migration. */
+  readonly isUndo?: boolean;
   /** The end of the change window, by the server's clock. After it, the device replaces no containers that run well. */
   readonly startBy?: string;
   /** The workload that waits for the change window. */
@@ -429,6 +434,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   failedRerun: optional(detail),
   failedContainer: optional(containerName),
   healthy: optional(flag),
+  overdue: optional(flag),
   serving: optional(servingWorkload),
   restartedAfterRollback: optional(flag),
   missed: optional(instant),
@@ -496,6 +502,11 @@ export type DeploymentStatus = {
    * the device has refused the entry, and from older agents.
    */
   readonly healthy?: boolean;
+  /**
+   * True while a new container of this workload has outlasted its health check's own limit, and the device waits because
+   * the container may be migrating data.
+   */
+  readonly overdue?: boolean;
   /**
    * Which workload is in service after a failure: the `desired` one, the `previous` one if the change has not replaced it,
    * the one that a rollback has `restored`, or `none` if that one does not start either. Absent from older agents.

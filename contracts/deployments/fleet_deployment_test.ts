@@ -140,9 +140,13 @@ pure("a desired deployment validates every field, and is also a valid entry", ()
     values: { labels: { site: "basel" }, secrets: { password: version } },
     logins: { "r.example": version },
   };
-  assertStrictDecoder(desiredDeployment, { ...desiredWeb, ...own, ...WINDOWED, podmanV0: WHOLE_WORKLOAD }, {
-    neededByRule: neededByRule("podmanV0."),
-  });
+  assertStrictDecoder(
+    desiredDeployment,
+    { ...desiredWeb, ...own, ...WINDOWED, isUndo: true, podmanV0: WHOLE_WORKLOAD },
+    {
+      neededByRule: neededByRule("podmanV0."),
+    },
+  );
   const { podmanV0: _, ...header } = desiredWeb;
   assertEquals(desiredEntry(desiredWeb, ""), header);
 });
@@ -165,6 +169,7 @@ pure("a deployment status validates every field", () => {
     failedContainer: "app",
     healthy: false,
     serving: "restored",
+    overdue: true,
     restartedAfterRollback: true,
     limitedBy: "registry.example",
     failedRerun: "build: the previous job failed to run again",
@@ -267,6 +272,7 @@ pure("a desired entry validates every field, whatever else its workload contains
     version: "5f1c0a9e37b2",
     revision: 2,
     rollBack: false,
+    isUndo: true,
   });
   desiredEntry({ ...document, podmanV0: { containers: [] } }, "");
 });

@@ -227,8 +227,8 @@ export class DeploymentChanges {
     const slot = slots.find(({ key }) => key === applied.key) ?? slots[0];
     if (slot === undefined) return;
     // Retries after a rollback wait longer, because each retry interrupts the old containers. If the old containers are
-    // down too, there is nothing to interrupt, so treat the rollback as an ordinary failure.
-    const isRolledBack = applied.kind === "rolled-back" && !applied.isDown;
+    // down too, there is nothing to interrupt, so treat the rollback as an ordinary failure, unless it is final.
+    const isRolledBack = applied.kind === "rolled-back" && (!applied.isDown || applied.failure.isFinal);
     if (isRolledBack) this.attempts.recordRollback(slot, applied.failure, nowMs);
     else this.attempts.recordFailure(slot, applied.failure, nowMs);
     const message = isRolledBack ? "new container failed, rolled back" : "cannot change the container";

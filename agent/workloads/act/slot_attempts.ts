@@ -19,7 +19,7 @@ import { slotKey, type SlotPlan } from "../plan/plan_slots.ts";
 export const REPLACE_TRIES_MAX = 3;
 /** Delay before each of the first few retries of a container update that was rolled back, in ms. */
 export const REPLACE_RETRY_MS = 60 * 60_000;
-/** Delay between retries of a container update that keeps being rolled back, in ms. The agent never gives up. */
+/** Delay between retries of a container update that keeps being rolled back, in ms. */
 const REPLACE_RETRY_LATE_MS = 24 * 60 * 60_000;
 
 interface Rollback {
@@ -63,8 +63,9 @@ function digestsOf({ specs }: Ownership): string {
   return JSON.stringify(specs);
 }
 
-/** Returns the earliest time to retry a container update that has been rolled back `tries` times. */
-function nextTryMs(tries: number, nowMs: number): number {
+/** Returns the earliest time to retry a container update that has been rolled back `tries` times. Infinity for never. */
+function nextTryMs({ isFinal }: Problem, tries: number, nowMs: number): number {
+  if (isFinal) return Infinity;
   return nowMs + (tries < REPLACE_TRIES_MAX ? REPLACE_RETRY_MS : REPLACE_RETRY_LATE_MS);
 }
 
@@ -91,7 +92,7 @@ export class SlotAttempts {
   restore(rollbacks: readonly KeptRollback[], nowMs: number): void {
     for (const { error, generation, place: key, reason, tries, wish: target } of rollbacks) {
       const problem: Problem = { reason, error, serving: "restored" };
-      const rollback = { generation, problem, tries, notBeforeMs: nextTryMs(tries, nowMs) };
+      const rollback = { generation, problem, tries, notBeforeMs: nextTryMs(problem, tries, nowMs) };
       this.#slots.set(key, { ...noAttempts(target), rollback });
     }
   }
@@ -100,8 +101,8 @@ export class SlotAttempts {
   get rollbacks(): KeptRollback[] {
     return [...this.#slots].flatMap(([key, { rollback, target }]) => {
       if (rollback === null) return [];
-      const { generation, problem, tries } = rollback;
-      return [{ place: key, wish: target, generation, tries, reason: problem.reason, error: problem.error }];
+      const { generation, problem: { error, reason }, tries } = rollback;
+      return [{ place: key, wish: target, generation, tries, reason, error }];
     });
   }
 
@@ -161,7 +162,8 @@ export class SlotAttempts {
    */
   retryStarts(nowMs: number): void {
     for (const { rollback } of this.#slots.values()) {
-      if (rollback?.problem.reason === "StartFailed") rollback.notBeforeMs = Math.min(rollback.notBeforeMs, nowMs);
+      if (rollback?.problem.reason !== "StartFailed" || rollback.problem.isFinal) continue;
+      rollback.notBeforeMs = Math.min(rollback.notBeforeMs, nowMs);
     }
   }
 
@@ -214,7 +216,7 @@ export class SlotAttempts {
     const attempts = this.#ensureAttempts(slot);
     const tries = (attempts.rollback?.generation === generation ? attempts.rollback.tries : 0) + 1;
     attempts.failure = null;
-    attempts.rollback = { generation, problem, tries, notBeforeMs: nextTryMs(tries, nowMs) };
+    attempts.rollback = { generation, problem, tries, notBeforeMs: nextTryMs(problem, tries, nowMs) };
   }
 
   /** Whether the update to this version of a container was rolled back and is not yet due for a retry. */

@@ -46,9 +46,9 @@ const cachedWorkloadOf = memoize((entry: DesiredStateEntry): { readonly workload
   const { generation, revision = 1, rollBack, schema, workload } = entry;
   if (workload.kind !== "containers") return {};
   const containers = [...workload.containers];
-  const migration = rollBack === false && { awaitsMigration: true };
+  const flags = defined({ awaitsMigration: rollBack === false || undefined });
   return {
-    workload: { schema, generation, revision, rollBack: rollsBack(workload, rollBack), ...migration, containers },
+    workload: { schema, generation, revision, rollBack: rollsBack(workload, rollBack), ...flags, containers },
   };
 });
 
@@ -103,9 +103,11 @@ export function targetWorkloadOf(record: DeploymentRecord, desired: Workload | u
   if (desired === undefined) return next;
   if (current === undefined) return desired;
   if (sameContainers(current, desired)) return undefined;
-  // If the workload now on trial (`next`) has `rollBack: false`, it might be migrating data. Let its trial finish
-  // before applying a newer workload. Interrupting the trial would start the old program on half-migrated data.
-  return next?.rollBack === false && !sameContainers(next, desired) ? next : desired;
+  if (next === undefined || next.rollBack || sameContainers(next, desired)) return desired;
+  // The workload on trial (`next`) might be migrating data, and an interruption would start the old program on
+  // half-migrated data. So a newer workload waits for the trial to end, and only an undo does not.
+  const isUndo = previous !== undefined && sameContainers(previous, desired);
+  return isUndo && desired.generation !== next.generation ? desired : next;
 }
 
 /**

@@ -55,6 +55,8 @@ export interface Outgoing {
 export interface ChangePlan {
   readonly deploymentId: string;
   readonly workload: Workload;
+  /** The workload in service. Undefined if the agent has no record of it. */
+  readonly replaced: Workload | undefined;
   /**
    * The revision of the deployment that the device was asked to run. During a rollback, this is still the requested
    * revision, and not the one that the device returns to.
@@ -130,6 +132,7 @@ export function planChange(
   return {
     deploymentId,
     workload,
+    replaced: current,
     revision: takenBack?.revision ?? revisionOf(workload),
     incoming,
     outgoing: leaving.map((one) => outgoingOf(record, one)),

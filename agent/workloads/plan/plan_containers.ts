@@ -45,6 +45,8 @@ export interface Problem {
   readonly missingBytes?: number;
   /** Set if the failure caused a rollback: `none` if the old container also failed to start, otherwise `restored`. */
   readonly serving?: "restored" | "none";
+  /** Set if the agent does not try the change again by itself. */
+  readonly isFinal?: true;
 }
 
 interface DeploymentPlan {

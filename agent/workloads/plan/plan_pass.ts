@@ -8,8 +8,7 @@
  *
  * @module
  */
-import type { ContainerHealth, EngineContainer } from "../../podman/port.ts";
-import { successorName } from "../container_labels.ts";
+import type { EngineContainer } from "../../podman/port.ts";
 import type { DesiredState } from "../desired_state.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import { awaitsContainer, type ChangePlan, pullKeyOf } from "./plan_change.ts";
@@ -98,7 +97,7 @@ export function planPass(deviceId: string, observed: Observed): PassPlan {
     mayPrune: isAllKnown && trials.size === 0,
     isSettling: upkeep.some((slot) => slot.awaitsOthers || awaitsHealth(slot)) ||
       pendingChanges.some(awaitsContainer) ||
-      changes.some((change) => awaitsFirstChecks(change, containers)),
+      [...trials.values()].some(({ change }) => mayOutlastChecks(change)),
   };
 }
 
@@ -107,26 +106,12 @@ export function changesOf(plan: ContainerPlan, trials: ReadonlyMap<string, Trial
   return [...plan.deployments].flatMap(([id, { change }]) => trials.get(id)?.change ?? change ?? []);
 }
 
-/** Lists the names of an update's new containers that are running and have the given `health`. */
-export function successorsWith(
-  health: ContainerHealth,
-  { incoming }: ChangePlan,
-  listed: readonly EngineContainer[],
-): string[] {
-  const found = new Set(
-    listed.filter((one) => one.phase === "running" && one.health === health).map(({ name }) => name),
-  );
-  return incoming.filter(({ owner, wanted }) => wanted.healthCheck && found.has(successorName(owner)))
-    .map(({ wanted }) => wanted.name);
-}
-
 /**
- * Whether an update that can migrate data is waiting for its new containers' first health check results. The workload
- * loop must then poll to report the results. A failed check normally ends the trial, which wakes the loop, but such an
- * update's trial continues.
+ * Whether a change's startup check may go on although a health check has failed. The loop must then poll to report that
+ * failure, because only the end of a startup check wakes the loop.
  */
-function awaitsFirstChecks(change: ChangePlan, listed: readonly EngineContainer[]): boolean {
-  return change.workload.awaitsMigration === true && successorsWith("starting", change, listed).length > 0;
+function mayOutlastChecks({ incoming, workload }: ChangePlan): boolean {
+  return !workload.rollBack && incoming.some(({ wanted }) => wanted.healthCheck !== undefined);
 }
 
 /**

@@ -114,6 +114,7 @@ export class FullLayers {
    */
   async #measureNewShortage(change: ChangePlan, engine: ApplyOptions["engine"]): Promise<number | undefined> {
     const failures = change.slots.flatMap((slot) => this.#options.changes.attempts.failureOf(slot) ?? []);
+    if (failures.some(({ isFinal }) => isFinal)) return undefined;
     const failure = failures.find((one) => one.missingBytes !== undefined && !this.#measured.has(one));
     if (failure !== undefined) {
       this.#measured.add(failure);

@@ -4,12 +4,15 @@
  *
  * @module
  */
+import { sameContainers } from "../../../contracts/containers/container_content.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
+import { workloadOf } from "../plan/deployment_record.ts";
+import { overdueSuccessors } from "../plan/migration_wait.ts";
 import { type ChangePlan, pullKeyOf, slotsAfter } from "../plan/plan_change.ts";
 import { isRemoved, type Problem } from "../plan/plan_containers.ts";
-import { changesOf, type PassPlan, successorsWith, type Trial } from "../plan/plan_pass.ts";
+import { changesOf, type PassPlan, type Trial } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { type DeploymentView, deploymentViews, hasRestarted, type SlotFacts, withHealth } from "./deployment_view.ts";
 
@@ -18,6 +21,8 @@ const NOTE_MAX_CHARS = 256;
 
 /** The agent's knowledge of how the updates of its deployments have gone so far. */
 interface ChangeFacts {
+  /** The time by the device's clock. */
+  readonly nowMs: number;
   /** What the agent has saved about each deployment, such as its last rollback. Keyed by deployment ID. */
   readonly records: ReadonlyMap<string, DeploymentRecord>;
   /**
@@ -46,8 +51,8 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const rollback = rollbackOf(id, plan, facts);
     const change = changes.find(({ deploymentId }) => deploymentId === id);
     const amended = rollback === undefined ? view : rolledBackView(view, rollback, change, facts);
-    const unhealthy = change?.workload.awaitsMigration ? successorsWith("unhealthy", change, plan.containers) : [];
-    if (unhealthy.length > 0) return migratingView(amended, unhealthy);
+    const overdue = change === undefined ? [] : overdueSuccessors(change, plan.containers, facts.nowMs);
+    if (change !== undefined && overdue.length > 0) return migratingView(amended, overdue, isDesired(change, plan));
     // Report the health of the current containers only if it is known. It is unknown during a trial of new containers,
     // because the current ones are then stopped. It is also unknown if the agent has rejected the deployment's spec.
     const isKnown = desired.entries.has(id) && !facts.trials.has(id) && !leftAlone.has(id);
@@ -87,14 +92,22 @@ function withReruns(view: DeploymentView, plan: PassPlan): DeploymentView {
 }
 
 /**
- * Returns the status of a deployment whose new containers are unhealthy but might still be migrating data. It shows as
+ * Returns the status of a deployment whose new containers are overdue but might still be migrating data. It shows as
  * unhealthy and in progress, unless it has already failed.
+ *
+ * @param isOfEntry False if a newer version waits for the migration. The status names that version, which is not to blame
  */
-function migratingView(view: DeploymentView, unhealthy: readonly string[]): DeploymentView {
+function migratingView(view: DeploymentView, overdue: readonly string[], isOfEntry: boolean): DeploymentView {
   if (view.phase === "failed") return { ...view, healthy: false };
   const reason = "ContainerStarting" as const;
-  const containers = view.containers.map((one) => unhealthy.includes(one.name) ? { ...one, reason } : one);
-  return { ...view, phase: "progressing", reason, healthy: false, containers };
+  const containers = view.containers.map((one) => overdue.includes(one.name) ? { ...one, reason } : one);
+  return { ...view, phase: "progressing", reason, healthy: false, containers, ...isOfEntry && { overdue: true } };
+}
+
+function isDesired({ deploymentId, workload }: ChangePlan, { desired }: PassPlan): boolean {
+  const entry = desired.entries.get(deploymentId);
+  const wanted = entry && workloadOf(entry);
+  return wanted !== undefined && sameContainers(workload, wanted);
 }
 
 /**

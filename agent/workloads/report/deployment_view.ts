@@ -39,6 +39,7 @@ export interface DeploymentView extends
   readonly reason?: DeploymentReason;
   readonly error?: string;
   readonly failedRerun?: string;
+  readonly overdue?: boolean;
   readonly restartedAfterRollback?: boolean;
   readonly excusedExitAt?: string;
   readonly containers: readonly (DeploymentStatus["containers"][number] & { readonly reason?: DeploymentReason })[];

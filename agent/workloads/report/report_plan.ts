@@ -4,6 +4,7 @@
  * @module
  */
 import { defined } from "../../../contracts/core/defined.ts";
+import type { Clock } from "../../../lib/deadline.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import type { SlotAttempts } from "../act/slot_attempts.ts";
@@ -23,6 +24,7 @@ import { locatedFor, savedEditFields } from "./saved_edits.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
 
 interface ReportParts {
+  readonly clock: Clock;
   readonly engine: Pick<ContainerEngine, "checkouts">;
   readonly survey: Pick<ContainerSurvey, "digestOf">;
   readonly restarts: Pick<RestartCounts, "excusedExitAtOf" | "isRecovering" | "recentOf" | "totalOf">;
@@ -38,12 +40,13 @@ interface ReportParts {
 
 /** Hands the status of each deployment to the publisher, which sends the changed statuses to NATS in the background. */
 export function report(plan: PassPlan, parts: ReportParts): void {
-  const { changes, comebacks, restarts, statuses } = parts;
+  const { changes, clock, comebacks, restarts, statuses } = parts;
   // A trial tests a deployment's new containers in the background. Include the trials that have ended since `plan` was
   // made, because `plan` does not reflect their results yet.
   const trials = new Map([...plan.trials, ...changes.trials]);
   const failureOf = (slot: SlotPlan) => changes.attempts.failureOf(slot);
-  const views = viewsWithChanges(plan, { records: changes.records, trials, failureOf }, servingFacts(parts));
+  const facts = { records: changes.records, trials, failureOf, nowMs: clock.nowMs() };
+  const views = viewsWithChanges(plan, facts, servingFacts(parts));
   const shown = comebacks.maskExpectedRestarts(views)
     .map((view) => trials.has(view.deploymentId) ? view : withMissedWindow(view, plan, parts))
     .map((view) => defined({ ...view, excusedExitAt: restarts.excusedExitAtOf(view.deploymentId) }))
