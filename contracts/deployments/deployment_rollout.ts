@@ -87,8 +87,6 @@ const devicePast = object({
   suspect: optional(suspect),
   wasUnhealthy: optional(flag),
   changedAtMs: optional(integer(0)),
-  priorSuspect: optional(suspect),
-  priorChangedAtMs: optional(integer(0)),
 });
 
 /** Decodes a desired-state entry, including the device's history, which only operators read. */
@@ -122,9 +120,6 @@ export type StagedEntry = DesiredDeployment & {
    * entry was rebuilt or a retry changed nothing.
    */
   readonly changedAtMs?: number;
-  /** The `suspect` and `changedAtMs` of the device's previous entry. Only earlier operators use these two fields. */
-  readonly priorSuspect?: Suspect;
-  readonly priorChangedAtMs?: number;
 };
 
 /**

@@ -263,15 +263,12 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   cohorts: optional(list(cohort, COHORTS_MAX)),
   attempted: list(sha256Hex, ROLLOUT_IDENTITIES_MAX),
   proceededAt: optional(instant),
-  brakedAfter: optional(integer(0)),
-  brakedOn: optional(object({ succeeded: integer(0), latest: instant })),
   doubtedAt: optional(instant),
   content: optional(object({ name: shortText, since: optional(instant) })),
   inheritedHold: optional(shortText),
   stableAt: optional(instant),
   crashes: optional(list(crash, CRASHES_MAX)),
   outageAt: optional(instant),
-  churnPercent: optional(integer(0, 100)),
   round: optional(object({
     id: integer(1),
     since: integer(1),
@@ -305,23 +302,13 @@ export type RolloutRecord = {
    * waves; it then stays open to all devices.
    */
   readonly cohorts?: Cohort[];
-  /** The release identities whose results count towards stopping the rollout. Only earlier operators use this field. */
+  /** Unused, and empty in a new record. An operator of 0.5.0 refuses a record without this field. */
   readonly attempted: string[];
   /**
    * When a person last acknowledged a hold of the rollout. Devices' attempts from before that time no longer count
    * against the rollout.
    */
   readonly proceededAt?: string;
-  /**
-   * How many attempts had ended when an operator last found too many failures for the rollout to go on. Only earlier
-   * operators use this field.
-   */
-  readonly brakedAfter?: number;
-  /**
-   * How many of the device attempts counted in `brakedAfter` had not failed, and when the latest was reported. Only
-   * earlier operators use this field.
-   */
-  readonly brakedOn?: { readonly succeeded: number; readonly latest: string };
   /**
    * Since when it has been unclear whether devices fell silent because of the change or of an outage. No device starts
    * the change while this field is set.
@@ -347,11 +334,6 @@ export type RolloutRecord = {
    * may be recovering.
    */
   readonly outageAt?: string;
-  /**
-   * The percentage of targets that had fallen silent in the hour before the rollout began. Only earlier operators use
-   * this field.
-   */
-  readonly churnPercent?: number;
   /** The edit of secrets or labels that is being rolled out. Set only in the record of such a rollout. */
   readonly round?: {
     /**

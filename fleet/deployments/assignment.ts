@@ -358,8 +358,8 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
 
 /**
  * Returns a generation number for `document` that differs from the previous workload's. After a restore, the two can be
- * equal. An older agent reports only that number, so its report on the previous workload would pass for a report on the
- * new one.
+ * equal. If the previous entry names no version, the device reports only that number, and its report would pass for one
+ * on the new workload.
  */
 function unusedGeneration({ generation }: DesiredDeployment, { entry, report }: WorkloadView): number {
   const previous = entry?.generation ?? report?.generation;

@@ -16,7 +16,7 @@ export function versionedDeployment({ metadata, spec: { podmanV0, revision = 1 }
 
 /**
  * Returns the key and the history record for a *round*: one rollout of edited secrets or labels. Rounds have their own
- * key prefix. If they were among the deployment's other records, older clients would mistake them for deletions.
+ * key prefix, because a record without a spec among the deployment's other records stands for a deletion.
  */
 export function roundRecord(
   { metadata: { generation, name, uid } }: FleetDeployment,

@@ -42,8 +42,7 @@ export function workloadEntry(
 }
 
 export function entryContent(stored: StagedEntry): EntryContent {
-  const { priorChangedAtMs: _time, priorSuspect: _suspect, ...current } = stored;
-  const { ranWell = [], changedAtMs, retried, round, suspect, wasUnhealthy, ...document } = current;
+  const { ranWell = [], changedAtMs, retried, round, suspect, wasUnhealthy, ...document } = stored;
   const past = { ranWell, retried, round, suspect, wasUnhealthy, changedAtMs };
   const [version, identity] = [workloadVersion(document.podmanV0), workloadIdentity(document)];
   const values = valuesDigest(document.values);
@@ -107,7 +106,7 @@ export function reportedEntry(
 }
 
 /**
- * Whether the device could be running the deployment's latest containers. Older agents identify what they run only by
+ * Whether the device could be running the deployment's latest containers. A report without a version has only
  * `generation`, the counter that rises with each edit of the deployment's spec.
  *
  * That number alone is no proof, because it can be reused after a restore from backup. So the rollout must also have

@@ -6,7 +6,6 @@
  */
 import type { EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
 import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
-import { serviceOf } from "./rolled_back.ts";
 import { isBroken, type Report } from "./reports.ts";
 
 type Entry = Pick<EntryContent, "ranWell" | "wasUnhealthy">;
@@ -32,11 +31,11 @@ export function isUnhealthy(
   report: Report | undefined,
 ): boolean {
   if (report === undefined) return false;
-  const { healthy, serving } = serviceOf(report);
+  const { healthy, serving } = report;
   if (healthy !== undefined) return !healthy;
   if (report.phase === "ready") return false;
-  // The report does not say whether the containers are healthy, so infer it. This happens during an update, after the
-  // device has rejected an update, and with older agents.
+  // The report does not say whether the containers are healthy, so infer it. This happens during an update, and after
+  // the device has rejected one.
   if (entry?.wasUnhealthy) return true;
   if (report.phase !== "failed" || serving === "restored") return false;
   // After a failed download or a rejected update, the previous containers keep running. Such a failure therefore counts

@@ -5,8 +5,8 @@ import type { Report } from "./reports.ts";
 
 const [FIRST, LATER] = [{ ranWell: [] }, { ranWell: ["earlier"] }];
 
-function failed(reason: string, error = ""): Report {
-  return { phase: "failed", reason, error, receivedAtMs: 0 };
+function failed(reason: string): Report {
+  return { phase: "failed", reason, receivedAtMs: 0 };
 }
 
 Deno.test("an agent's word on its health counts, whatever the phase", () => {
@@ -15,29 +15,22 @@ Deno.test("an agent's word on its health counts, whatever the phase", () => {
   assertEquals(isUnhealthy(LATER, { phase: "progressing", reason: "Pulling", healthy: false, receivedAtMs: 0 }), true);
 });
 
-Deno.test("the health of a device with an older agent follows from its failure", () => {
+Deno.test("a device's health follows from its failure if the report does not state it", () => {
   const cases: [typeof LATER, Report | undefined, boolean][] = [
     [FIRST, undefined, false],
     [FIRST, { phase: "progressing", receivedAtMs: 0 }, false],
     [LATER, failed("ContainerUnhealthy"), true],
     [LATER, failed("ImageUnavailable"), false],
     [FIRST, failed("ImageUnavailable"), true],
-    [FIRST, failed("RolledBack", "app: restarted 3 times; rolled back to the previous workload"), false],
-    [LATER, failed("RolledBack", "app: restarted 3 times; rolled back to the previous workload, where app: no"), true],
-    [FIRST, failed("StartFailed", "app: rolled back to the previous container: no"), false],
-    [LATER, failed("StartFailed", "app: rolled back to the previous container: no; it also failed to start"), true],
+    [FIRST, { ...failed("StartFailed"), serving: "restored" }, false],
+    [LATER, { ...failed("StartFailed"), serving: "none" }, true],
   ];
-  for (const [entry, report, expected] of cases) assertEquals(isUnhealthy(entry, report), expected, report?.error);
+  for (const [entry, report, expected] of cases) assertEquals(isUnhealthy(entry, report), expected, report?.reason);
 });
 
 Deno.test("an unhealthy device stays so while it tries a fix, until it is ready", () => {
   const during = (phase: Report["phase"]) => isUnhealthy({ ...LATER, wasUnhealthy: true }, { phase, receivedAtMs: 0 });
   assertEquals([during("pending"), during("progressing"), during("ready")], [true, true, false]);
-});
-
-Deno.test("an older agent that rolls back a fix is as unhealthy as it was before the fix", () => {
-  const report = { ...failed("ContainerUnhealthy"), error: "app: rolled back to the previous container: unhealthy" };
-  assertEquals([isUnhealthy({ ...LATER, wasUnhealthy: true }, report), isUnhealthy(LATER, report)], [true, false]);
 });
 
 Deno.test("a deployment that was ready is down while its device cannot reach Podman", () => {

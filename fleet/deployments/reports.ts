@@ -1,6 +1,5 @@
 /**
- * Compares a device's report on a deployment with the desired state that the device was sent, called its *entry*. Older
- * agents report no workload version, and only this module infers it for them.
+ * Compares a device's report on a deployment with the desired state that the device was sent, called its *entry*.
  *
  * @module
  */
@@ -9,7 +8,7 @@ import type { DeviceEntry, EntryContent } from "../../contracts/deployments/depl
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { DeploymentOnDevice } from "../ports/fleet_access.ts";
 import { editSavedAtMs } from "./new_saved_edits.ts";
-import { isRolledBack, serviceOf } from "./rolled_back.ts";
+import { isRolledBack } from "./rolled_back.ts";
 import type { Outcome } from "../rollout/tally.ts";
 import { SOON_AFTER_MS } from "../rollout/target.ts";
 
@@ -26,8 +25,8 @@ export interface Report extends
   /** The generation of the desired state that this report describes. Absent if the device cannot read that state. */
   readonly generation?: number;
   /**
-   * The digest of the container spec. With an older agent or control plane, both `version` and `specRevision` are
-   * absent.
+   * The digest of the container spec. Both `version` and `specRevision` are absent if an early release stored the
+   * device's entry without them.
    */
   readonly version?: string;
   readonly specRevision?: number;
@@ -63,7 +62,6 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
   const failedForMs = phase === "failed" ? Math.max(0, Date.parse(status.updatedAt) - spell) : undefined;
   const excusedExitMs = status.excusedExitAt === undefined ? undefined : Math.max(0, Date.parse(status.excusedExitAt));
   const times = { spell, excusedExitMs, failedForMs, receivedAtMs };
-  const own = { ...serviceOf(status), isStarting: isStarting(status) || undefined, download, missed, ...times };
   return defined({
     generation,
     version,
@@ -77,7 +75,12 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
     hasFailedRerun: status.failedRerun !== undefined || undefined,
     restartedAfterRollback: status.restartedAfterRollback,
     editSavedAtMs: editSavedAtMs(status, receivedAtMs),
-    ...own,
+    serving: status.serving,
+    healthy: status.healthy,
+    isStarting: isStarting(status) || undefined,
+    download,
+    missed,
+    ...times,
   });
 }
 
@@ -102,8 +105,8 @@ export function foundReport({ status }: Pick<DeploymentOnDevice, "status">): Rep
 }
 
 /**
- * Returns the workload version that a report describes. Older agents report only a generation number, so their version
- * is looked up by that number in `known`.
+ * Returns the workload version that a report describes. If the device's entry names no version, the report has only a
+ * generation number, by which the version is looked up in `known`.
  */
 export function reportedVersion(
   { generation, version }: Report,

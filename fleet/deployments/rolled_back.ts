@@ -15,43 +15,15 @@ export type Failure = {
     | undefined;
 };
 
-/**
- * Reads from a device's report whether it runs the new containers, the previous ones or none, and if they are healthy.
- *
- * Older agents give this information only in their error message. Keep all parsing of that message in this module.
- */
-export function serviceOf({ error = "", healthy, reason, serving }: Failure): Pick<Failure, "healthy" | "serving"> {
-  if (serving !== undefined) return { serving, healthy };
-  // This check must come first. If a rollback fails, the agent goes back to the new containers, and describes that step
-  // as "rolled back to the previous" too. The check below would mistake those words for a successful rollback.
-  if (error.includes("cannot roll back")) return { serving: "desired", healthy };
-  if (error.includes("also failed to start")) return { serving: "none", healthy: false };
-  if (error.includes("previous workload, where")) return { serving: "restored", healthy: healthy ?? false };
-  const isRestored = reason === "RolledBack" || error.includes("rolled back to the previous");
-  return { serving: isRestored ? "restored" : undefined, healthy };
-}
-
-/** The container that a report's error is about. Older agents name it only at the start of that error. */
-export function failedContainerOf({ error = "", failedContainer }: Failure): string | undefined {
-  return failedContainer ?? /^([a-z0-9-]+): /.exec(error)?.[1];
-}
-
 /** Whether the device has removed the containers of a failed change, and restored the previous ones. */
 export function isRolledBack(failure: Failure | undefined): boolean {
-  return failure !== undefined && serviceOf(failure).serving === "restored";
+  return failure?.serving === "restored";
 }
 
 /** Whether the device has restored its previous containers after a failed change, and they are healthy. */
 export function isUpAfterRollback(failure: Failure): boolean {
-  const { healthy = true, serving } = serviceOf(failure);
+  const { healthy = true, serving } = failure;
   return serving === "restored" && healthy;
-}
-
-/** The latest failure in a deployment's status, and its device. Older operators store only `DEVICE: ERROR`. */
-export function lastFailureOf(
-  status: FleetDeploymentStatus | undefined,
-): Failure & { readonly device: string | undefined } {
-  return status?.lastFailure ?? { device: status?.lastError?.split(":")[0], error: status?.lastError };
 }
 
 /**
@@ -59,6 +31,6 @@ export function lastFailureOf(
  * by rolling back.
  */
 export function upText(status: FleetDeploymentStatus | undefined): string | undefined {
-  if (!status?.failed || status.unhealthy || !isUpAfterRollback(lastFailureOf(status))) return undefined;
+  if (!status?.failed || status.unhealthy || !isRolledBack(status.lastFailure)) return undefined;
   return status.ready === 0 ? "up on the previous version" : "up, on the previous version where the change failed";
 }

@@ -18,9 +18,8 @@ import type { Report } from "./reports.ts";
 import { changedImages, workloadTitle } from "../display/images.ts";
 
 /**
- * A deployment's default trial period (soak) is this many times as long as an agent release's. An older agent checks
- * its containers 5 seconds after a change, and then once a minute. So a crash after 20 seconds shows only at the second
- * check. The shorter trial of an agent release could end before that check.
+ * A deployment's default trial period (soak) is this many times as long as an agent release's. An agent may check
+ * its containers only once a minute, so the shorter trial of an agent release could end before a crash shows.
  */
 const DEFAULT_SOAK_FACTOR = 2;
 

@@ -57,8 +57,8 @@ export function windowAdvice(status: WindowStatus | undefined): Advice[] {
     ...advice(
       "NoTimeZone",
       status?.noTimeZone,
-      "will not change: the time zone is unknown, or the agent is too old to report it",
-      "set spec.window.timeZone to a known zone, or upgrade the agent",
+      "will not change: the time zone is unknown",
+      "set spec.window.timeZone to a known zone",
     ),
     ...advice(
       "OfflineInWindow",
@@ -71,12 +71,6 @@ export function windowAdvice(status: WindowStatus | undefined): Advice[] {
       status?.downloadFailed,
       withCause("could not download the new images", status?.downloadError),
       "fix the image, the registry or the device before the window opens; the agent retries",
-    ),
-    ...advice(
-      "AgentTooOld",
-      status?.tooOld,
-      "may switch after the window closes: the agent is too old to download beforehand",
-      "upgrade the agent",
     ),
   ];
 }

@@ -29,16 +29,21 @@ const READY = { targets: 3, ready: 3, failed: 0, pending: 0, observedGeneration:
 const FAILED = { ...READY, ready: 0, failed: 3, unhealthy: 3, conditions: [conditionSince("Degraded", "True", 20)] };
 
 /** @param reason Why each of the deployment's failed devices has failed */
-async function reportOn(status: FleetDeploymentStatus, reason = "ContainerFailed", error = "") {
+async function reportOn(
+  status: FleetDeploymentStatus,
+  reason = "ContainerFailed",
+  error = "",
+  serving: "desired" | "restored" = "desired",
+) {
   const fleet = await MemoryFleet.open();
   await fleet.deployment("web", {}, status);
   if (error !== "") await fleet.device("d0", ["edge"], sampleDeviceStatus());
   const { view } = await readFleetView(fleet.access);
   const tally = new DeploymentTally();
   for (let index = 0; index < status.failed; index++) {
-    const outcome = { kind: "failed", atMs: 1, reason, error } as const;
+    const outcome = { kind: "failed", atMs: 1, reason, error, serving, failedContainer: "app" } as const;
     tally.add(`d${index}`, { outcome });
-    if (isUnhealthy(undefined, { phase: "failed", reason, error, receivedAtMs: 1 })) {
+    if (isUnhealthy(undefined, { phase: "failed", reason, serving, receivedAtMs: 1 })) {
       tally.unhealthy.add(`d${index}`, { outcome });
     }
   }
@@ -83,7 +88,9 @@ Deno.test("a hold for crashes can wait once its devices have recovered for long 
 
 Deno.test("a held deployment is not urgent unless containers are down on many devices", async () => {
   const rollout = heldRollout("BrakeApplied");
-  assertEquals((await reportOn({ ...FAILED, unhealthy: 0, rollout }, "RolledBack")).codes, ["DeploymentHeld"]);
+  assertEquals((await reportOn({ ...FAILED, unhealthy: 0, rollout }, "RolledBack", "", "restored")).codes, [
+    "DeploymentHeld",
+  ]);
   assertEquals((await reportOn({ ...FAILED, rollout })).codes, ["DeploymentFailing!", "DeploymentHeld"]);
 });
 
@@ -102,7 +109,9 @@ Deno.test("devices that are down stay urgent while they wait for a fix that has 
 });
 
 Deno.test("status reports devices that have gone back to the previous workload, but not as urgent", async () => {
-  assertEquals((await reportOn({ ...FAILED, unhealthy: 0 }, "RolledBack")).codes, ["DeploymentRolledBack"]);
+  assertEquals((await reportOn({ ...FAILED, unhealthy: 0 }, "RolledBack", "", "restored")).codes, [
+    "DeploymentRolledBack",
+  ]);
 });
 
 Deno.test("status calls a device that is back on its previous container rolled back, and not dying", async () => {
@@ -112,7 +121,7 @@ Deno.test("status calls a device that is back on its previous container rolled b
   const error = "app: rolled back to the previous container: exited with code 1 right after starting";
   const findingOn = async (...given: Parameters<typeof reportOn>) =>
     (await reportOn(...given)).findings.find(({ subject }) => subject === "deployment/web");
-  const finding = await findingOn(status, "ContainerFailed", error);
+  const finding = await findingOn(status, "ContainerFailed", error, "restored");
   assertEquals(finding?.code, "DeploymentRolledBack");
   assertMatch(finding?.what ?? "", /^\S+:\S+ \(workload \w+\) was rolled back on 1 of 1 device$/);
   assertStringIncludes(finding?.next ?? "", "They run the previous workload, and try this one again after an hour");
@@ -120,7 +129,7 @@ Deno.test("status calls a device that is back on its previous container rolled b
   const unhealthy = await findingOn(dying, "ContainerUnhealthy", "app: its health check fails");
   assertEquals(unhealthy?.why[0], "1 device fell silent or began to fail soon after the change");
   const withSilent = { ...status, targets: 2, ready: 1, rollout: { ...unheld, dying: 2 } };
-  assertEquals((await findingOn(withSilent, "ContainerFailed", error))?.code, "DeploymentDying");
+  assertEquals((await findingOn(withSilent, "ContainerFailed", error, "restored"))?.code, "DeploymentDying");
 });
 
 Deno.test("status says what ends a hold for absent canaries, before it offers to proceed", async () => {

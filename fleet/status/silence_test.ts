@@ -45,7 +45,7 @@ interface Installation {
   readonly ranWell?: string[];
   /** Default: `web`. */
   readonly name?: string;
-  readonly failure?: { readonly reason: string; readonly error: string };
+  readonly failure?: { readonly reason: string; readonly error: string; readonly serving?: "restored" };
 }
 
 /** Lets the devices `<prefix>-1` and up report that they installed a workload of `web` some minutes ago. */
@@ -200,7 +200,7 @@ Deno.test("each hold counts the age of a device's changes from its own time", as
 
 Deno.test("a failure to start names no change of another deployment", async () => {
   const error = "app: rolled back to the previous container: exited with code 1 right after starting";
-  assertEquals(await changesUnderSecondHold({ reason: "ContainerFailed", error }), "");
+  assertEquals(await changesUnderSecondHold({ reason: "ContainerFailed", error, serving: "restored" }), "");
 });
 
 Deno.test("a hold offers an undo only if its device has started the change", async () => {

@@ -49,7 +49,6 @@ export function windowStatusOf(waits: Waits): WindowStatus | undefined {
     openings: openings.take(WINDOW_LISTED_MAX).toArray(),
     absent: devicesWhere(({ wasAbsent }) => wasAbsent),
     noTimeZone: devicesWhere(({ window }) => window === undefined),
-    tooOld: devicesWhere(({ isTooOld, window }) => isTooOld && window !== undefined),
     downloadFailed,
     downloadError: waits.get(downloadFailed?.names[0] ?? "")?.downloadError,
   });

@@ -18,7 +18,6 @@ function devices(count: number, timeZone: string, changes: Partial<Wait> = {}): 
     isCanary: false,
     isOnline: true,
     wasAbsent: false,
-    isTooOld: false,
     download: "due",
     downloadError: undefined,
     ...changes,

@@ -38,7 +38,6 @@ export interface Wait {
   readonly isOnline: boolean;
   /** Whether the device was offline throughout its last window. */
   readonly wasAbsent: boolean;
-  readonly isTooOld: boolean;
   /**
    * The progress of downloading the images before the change window opens. `due` means that the device has not been
    * asked yet. Undefined if the device does not download in advance.
@@ -178,19 +177,13 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
   const needs = partsNeedingWindow(deployment, view, standing);
   const isInside = canStart(deployment, view, nowMs);
   const wait = needs.version || needs.values ? waitOf(deployment, view, nowMs) : undefined;
-  // A device can go offline before it receives a change that has a `startBy` deadline. An older agent ignores the
-  // deadline, and would install the change on reconnecting, even outside its window. So the code below withdraws such a
-  // change by setting `isOutsideWindow`.
-  const hasDeadline = (view.entry?.document.startBy ?? EXPIRED_START_BY) !== EXPIRED_START_BY;
 
   const targetInWindow = (part: Part): Target | undefined => {
     const sent = standing[part];
     if (sent === undefined) return undefined;
     const isMissed = missed !== undefined && sent.toldAtMs !== undefined;
     const target = isMissed ? markUnsent(sent, part === missed && !spec.paused) : sent;
-    if (target.toldAtMs !== undefined) {
-      return target.stage === "due" && hasDeadline && !isInside ? { ...target, isOutsideWindow: true } : target;
-    }
+    if (target.toldAtMs !== undefined) return target;
     // A broken device gets its fix without waiting for the canaries, whose change window could be hours away.
     if (needsFix(deployment, view)) return { ...target, skipsCanaries: true };
     if (!needs[part] || isInside) return target;
@@ -244,7 +237,6 @@ function waitOf(deployment: StagedDeployment, view: WorkloadView, nowMs: number)
     isCanary: isCanary(metadata),
     isOnline: status?.liveness === "Online" && !isOnHold,
     wasAbsent: last !== undefined && wasAbsentDuring(status, last),
-    isTooOld: status?.workloads?.windows !== true,
     download,
     downloadError: download === "failed" ? report?.download?.error : undefined,
   };

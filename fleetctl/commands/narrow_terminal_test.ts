@@ -55,6 +55,7 @@ async function addHeldDeployment(fleet: MemoryFleet): Promise<void> {
   const hold = { id: "1", reason: "CanaryFailed", device: CANARY, message: `canary ${CANARY} failed: ${ERROR}` };
   await fleet.deployment("web", { podmanV0 }, {
     ...{ targets: 2, ready: 0, failed: 1, pending: 1, waiting: 1, lastError: `${CANARY}: ${ERROR}` },
+    lastFailure: { device: CANARY, serving: "restored" },
     rollout: { ...heldRollout("CanaryFailed"), hold },
     conditions: [
       { ...conditionSince("Held", "True", 5), message: hold.message },
@@ -68,6 +69,7 @@ async function addHeldDeployment(fleet: MemoryFleet): Promise<void> {
   await fleet.reportAt(BUCKETS.deploymentStatus, deploymentStatusKey(CANARY, named.deploymentId), {
     ...named,
     ...{ deviceId: CANARY, phase: "failed", reason, error: ERROR, healthy: true, since: at, updatedAt: at },
+    ...{ serving: "restored", failedContainer: "app" },
     containers: [{ ...container, image: image("1.4"), nextImage: image("1.5") }],
   }, 300_000);
   await fleet.report(BUCKETS.deviceHeartbeat, CANARY, sampleHeartbeat(CANARY), 12_000);
@@ -163,7 +165,11 @@ Deno.test("after a rollback, each screen says first that the application is up, 
 Deno.test("nothing says that the application is up while a device is unhealthy", async () => {
   const fleet = await MemoryFleet.open();
   const counts = { targets: 1, ready: 0, failed: 1, pending: 0, unhealthy: 1 };
-  await fleet.deployment("web", {}, { ...counts, lastError: `${CANARY}: ${ERROR}`, conditions: [] });
+  await fleet.deployment("web", {}, {
+    ...counts,
+    lastFailure: { device: CANARY, serving: "restored" },
+    conditions: [],
+  });
   for (const line of ["describe deployment web", "status"]) {
     assertEquals((await runLine(fleet, line)).out.includes("up on the previous"), false, line);
   }

@@ -45,6 +45,8 @@ import { JOINED_FLEETS, STORED_RELEASES, type StoredEntry, type StoredRelease } 
 
 /** Nothing reads the values of these: padding that shows whether the disk is full, and a write whose time matters. */
 const UNREAD_KEYS = ["operator.disk-probe", OPERATOR_HEARTBEAT_KEY];
+/** Early releases stored these fields of rollout records and desired-state entries. Nothing has read them since. */
+const UNREAD_FIELDS = ["brakedAfter", "brakedOn", "churnPercent", "priorChangedAtMs", "priorSuspect"];
 
 const HISTORY_DECODERS: Readonly<Record<string, Decoder<Record<string, unknown>>>> = {
   rollout: rolloutHistoryRecord,
@@ -112,7 +114,8 @@ for (const release of [...STORED_RELEASES, ...JOINED_FLEETS]) {
   for (const name of new Set(entries.map(({ bucket }) => bucket))) {
     Deno.test(`a document stored by ${release.name} is readable: ${name}`, () => {
       for (const entry of entries.filter(({ bucket, key }) => bucket === name && !UNREAD_KEYS.includes(key))) {
-        assertObjectMatch(decoded(entry), entry.document, entry.key);
+        const fields = Object.entries(entry.document).filter(([field]) => !UNREAD_FIELDS.includes(field));
+        assertObjectMatch(decoded(entry), Object.fromEntries(fields), entry.key);
       }
     });
   }

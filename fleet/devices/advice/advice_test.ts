@@ -15,6 +15,7 @@ import {
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { addDevices, target } from "../../../testing/fleetctl/troubled_fleet.ts";
 import { digest } from "../../../testing/samples/operator_samples.ts";
+import type { Failure } from "../../deployments/rolled_back.ts";
 import { DESIRED_REASONS } from "../../releases/attempt.ts";
 import { stepText } from "../../display/suggestions.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS, deviceAdvice, INTENT_PENDING_WARNING_MS } from "./advice.ts";
@@ -242,7 +243,7 @@ const UID = "3f1d7a52-1f0e-4c77-9f5e-6d6a4f0c9b11";
 /** What is advised about one deployment that failed for a reason. */
 function adviceFor(
   reason: DeploymentReason,
-  error?: string,
+  failure: Failure = {},
 ): { readonly problem: string; readonly step: string | undefined } {
   const value = {
     schema: 1,
@@ -251,7 +252,7 @@ function adviceFor(
     name: "web",
     phase: "failed",
     reason,
-    error,
+    ...failure,
     containers: [],
     since: ago(1_000),
     updatedAt: ago(1_000),
@@ -291,12 +292,13 @@ Deno.test("workloadAdvice() names the setting, agent, manifest or secret to fix"
 });
 
 Deno.test("workloadAdvice() points to the output of the container that failed, or was rolled back", () => {
-  const step = (reason: DeploymentReason, error: string) => adviceFor(reason, error).step;
+  const step = (reason: DeploymentReason, serving: Failure["serving"]) =>
+    adviceFor(reason, { failedContainer: "app", serving }).step;
   const logs = "see what it printed: fleetctl logs d1 web/app";
-  assertEquals(step("ContainerRestarts", "app: exited with code 1"), logs);
-  assertEquals(step("ContainerFailed", "app: rolled back to the previous container: exited"), `${logs} --previous`);
-  assertEquals(step("RolledBack", "app: kept crashing; rolled back to the previous workload"), `${logs} --previous`);
-  assert(!step("StartFailed", "app: no such program")?.includes("fleetctl logs"));
+  assertEquals(step("ContainerRestarts", "desired"), logs);
+  assertEquals(step("ContainerFailed", "none"), `${logs} --previous`);
+  assertEquals(step("RolledBack", "restored"), `${logs} --previous`);
+  assert(!step("StartFailed", "desired")?.includes("fleetctl logs"));
 });
 
 Deno.test("advice on undone settings names the version, its cause, whom they block, and the cure", () => {

@@ -4,7 +4,7 @@
  * @module
  */
 import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
-import { failedContainerOf, type Failure, serviceOf } from "../../deployments/rolled_back.ts";
+import { type Failure } from "../../deployments/rolled_back.ts";
 import { logsAction, type SuggestedAction } from "../../display/suggestions.ts";
 
 /**
@@ -24,9 +24,9 @@ export function failureLogsAction(
   deployment: string,
   failure: Failure,
 ): SuggestedAction | undefined {
-  const container = failedContainerOf(failure);
+  const container = failure.failedContainer;
   if (container === undefined || !REASONS_WITH_OUTPUT.includes(failure.reason ?? "")) return undefined;
-  const { serving } = serviceOf(failure);
+  const { serving } = failure;
   // If a rollback has removed the failed container, its output must be requested with `--previous`.
   const previous = serving === "restored" || serving === "none";
   return logsAction(device, { container: `${deployment}/${container}`, previous });

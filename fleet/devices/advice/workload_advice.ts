@@ -3,9 +3,7 @@
  *
  * @module
  */
-import { accepts } from "../../../contracts/core/codec.ts";
 import type { FleetDeployment } from "../../../contracts/deployments/fleet_deployment.ts";
-import { deviceId as deviceIdFormat } from "../../../contracts/core/formats.ts";
 import { resourceIdentity } from "../../../contracts/resources/resource_identity.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import type { Advice } from "../../display/blocks.ts";
@@ -14,7 +12,7 @@ import { commandStep, logsAction, type Step } from "../../display/suggestions.ts
 import { type FleetAccess, reportedValue } from "../../ports/fleet_access.ts";
 import { failureLogsAction } from "./logs_command.ts";
 import { editSavedAtMs, isNewEdit } from "../../deployments/new_saved_edits.ts";
-import { isUpAfterRollback, lastFailureOf } from "../../deployments/rolled_back.ts";
+import { isUpAfterRollback } from "../../deployments/rolled_back.ts";
 import { setSecretCommand } from "../../secrets/advice.ts";
 import { memberOf, namedBy } from "../../secrets/device_values.ts";
 import { type DeviceDetails, isReportOutdated } from "../description/sections.ts";
@@ -139,10 +137,8 @@ export function savedEditsAdvice({ deployments, nowMs }: DeviceDetails): Advice[
  * it looks at one device: the device that caused the rollout's hold, or else the last device that failed.
  */
 export async function causeAdvice({ metadata, spec, status }: FleetDeployment, fleet: FleetAccess): Promise<Advice[]> {
-  const deviceId = status?.rollout?.hold?.device ?? lastFailureOf(status).device;
-  // With older operator versions, the device id is parsed from an error message and may be invalid. Looking up an
-  // invalid id would make all of `fleetctl describe` fail.
-  if (!status?.failed || !accepts(deviceIdFormat, deviceId)) return [];
+  const deviceId = status?.rollout?.hold?.device ?? status?.lastFailure?.device;
+  if (!status?.failed || deviceId === undefined) return [];
   const { uid } = resourceIdentity(metadata);
   const found = (await fleet.deployments({ deviceId })).found.find(({ deploymentId }) => deploymentId === uid);
   if (found === undefined || isReportOutdated(found)) return [];

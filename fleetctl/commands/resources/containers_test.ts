@@ -52,16 +52,19 @@ pure("a device with a failed deployment never reads UpToDate", async () => {
 });
 
 pure("the count of containers includes an old container that runs after a rollback or during a pull", async () => {
-  const countOf = async (error: string, container: Partial<DeploymentStatus["containers"][number]>) => {
+  const countOf = async (
+    serving: "desired" | "previous" | "restored",
+    container: Partial<DeploymentStatus["containers"][number]>,
+  ) => {
     const containers = [{ name: "app", state: "failed", image: IMAGE, ...container } as const];
-    const fleetctl = await shop([{ digit: "a", changes: { phase: "failed", error, containers } }]);
+    const fleetctl = await shop([{ digit: "a", changes: { phase: "failed", serving, containers } }]);
     return / (\d\/\d) /.exec(await fleetctl("get devices"))?.[1];
   };
-  const [rolledBack, startedAt] = ["app: rolled back to the previous container: exited with code 1", ago(0)];
-  assertEquals(await countOf(rolledBack, { startedAt }), "1/1");
-  assertEquals(await countOf(rolledBack, {}), "0/1");
-  assertEquals(await countOf("app: manifest unknown", { startedAt, nextImage: `${IMAGE}1` }), "1/1");
-  assertEquals(await countOf("app: is running, but its health check fails", { startedAt }), "0/1");
+  const startedAt = ago(0);
+  assertEquals(await countOf("restored", { startedAt }), "1/1");
+  assertEquals(await countOf("restored", {}), "0/1");
+  assertEquals(await countOf("previous", { startedAt, nextImage: `${IMAGE}1` }), "1/1");
+  assertEquals(await countOf("desired", { startedAt }), "0/1");
 });
 
 pure("a command that is given a host name says in one line how to find the device's id", async () => {

@@ -18,7 +18,7 @@ import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { isStaged, offlineTargetsText } from "../../../fleet/kinds/staged.ts";
 import { releaseProgress } from "../../../fleet/releases/kind.ts";
 import type { ResourceOf } from "../../../fleet/ports/resource_store.ts";
-import { isRolledBack, lastFailureOf } from "../../../fleet/deployments/rolled_back.ts";
+import { isRolledBack } from "../../../fleet/deployments/rolled_back.ts";
 import { type ResourceEvent, watchResources } from "../../../fleet/stores/store_source.ts";
 import { onAbort } from "../../../lib/async.ts";
 import { parseSpanSeconds } from "../../../lib/time_span.ts";
@@ -321,7 +321,7 @@ async function hasRolledBack(resource: Resource | undefined, fleet: FleetAccess)
   if (deploymentProgress(resource) !== "blocked") return false;
   // Start with a cheap check. The deployment's status quotes one failed device, and if that device has not rolled back,
   // the answer is false. This avoids reading every device's report while devices are still retrying.
-  if (!isRolledBack(lastFailureOf(resource.status))) return false;
+  if (!isRolledBack(resource.status?.lastFailure)) return false;
   const { found } = await fleet.deployments({ deploymentId: resourceIdentity(resource.metadata).uid });
   const failed = targetsOfDeployment(resource, found, new Map()).filter(({ state }) => state === "failed");
   return failed.length === resource.status?.failed && failed.every(({ status }) => isRolledBack(reportedValue(status)));

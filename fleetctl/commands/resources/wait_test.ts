@@ -117,22 +117,32 @@ const DEGRADED: Condition = {
   lastTransitionTime: ago(0),
 };
 const FAILURES = {
-  atStart: { reason: "ContainerFailed", error: "app: rolled back to the previous container: exited with code 1" },
-  later: { reason: "RolledBack", error: "app: crashed 3 times; rolled back to the previous workload" },
-  pull: { reason: "ImageUnavailable", error: "app: manifest unknown" },
+  atStart: {
+    reason: "ContainerFailed",
+    error: "app: rolled back to the previous container: exited with code 1",
+    serving: "restored",
+  },
+  later: {
+    reason: "RolledBack",
+    error: "app: crashed 3 times; rolled back to the previous workload",
+    serving: "restored",
+  },
+  pull: { reason: "ImageUnavailable", error: "app: manifest unknown", serving: "previous" },
   down: {
     reason: "StartFailed",
     error: "app: rolled back to the previous container: port in use; the previous container also failed to start: too",
+    serving: "none",
   },
-};
+} as const;
 
 /** A deployment without canaries, with one device for each failure. The last failure is the latest. */
 async function failedOn(failures: readonly (keyof typeof FAILURES)[], changes = {}, spec = {}): Promise<MemoryFleet> {
   const fleet = await MemoryFleet.open();
   const counts = { targets: failures.length, ready: 0, failed: failures.length, pending: 0 };
-  const lastError = `d${failures.length}: ${FAILURES[failures.at(-1) ?? "pull"].error}`;
+  const [device, { error, serving }] = [`d${failures.length}`, FAILURES[failures.at(-1) ?? "pull"]];
+  const last = { lastError: `${device}: ${error}`, lastFailure: { device, serving } };
   const conditions = [...ready("False"), DEGRADED];
-  await fleet.deployment("web", spec, { ...counts, lastError, conditions, observedGeneration: 1, ...changes });
+  await fleet.deployment("web", spec, { ...counts, ...last, conditions, observedGeneration: 1, ...changes });
   const { podmanV0 } = (await fleet.store.get("FleetDeployment", "web"))?.spec ?? {};
   const common = { schema: 1, deploymentId: await fleet.uidOf("web"), name: "web", generation: 1 };
   for (const [index, failure] of failures.entries()) {

@@ -160,7 +160,15 @@ export class BadNight {
     const error = "app: rolled back to the previous container: exited with code 1 right after starting";
     const failure = { phase: "failed", reason: "ContainerFailed", error, serving: "restored", healthy: true };
     const containers = [{ name: "app", state: "failed", image, nextImage }];
-    const report = { ...entry, ...failure, deviceId: canary, containers, since: at, updatedAt: at };
+    const report = {
+      ...entry,
+      ...failure,
+      deviceId: canary,
+      failedContainer: "app",
+      containers,
+      since: at,
+      updatedAt: at,
+    };
     yield [BUCKETS.desiredState, `${canary}.${uuid(5)}`, json({ ...entry, podmanV0 }), 13];
     yield [BUCKETS.deploymentStatus, `${canary}.${uuid(5)}`, json(report), 12];
 
@@ -170,7 +178,8 @@ export class BadNight {
     const rollout = { identity: digest("b"), ...canaries, startedAt: this.#ago(13), hold };
     const held = { type: "Held", status: "True", reason: hold.reason, message, lastTransitionTime: at } as const;
     const counts = { targets: this.#size, ready: 0, failed: 1, pending: this.#size - 1, waiting: this.#size - 1 };
-    const status = { ...counts, observedGeneration: 2, lastError: `${canary}: ${error}`, rollout, conditions: [held] };
+    const last = { lastError: `${canary}: ${error}`, lastFailure: { device: canary, serving: "restored" } } as const;
+    const status = { ...counts, observedGeneration: 2, ...last, rollout, conditions: [held] };
     const { spec } = deployment({ name: entry.name, podmanV0 });
     yield this.#resource("FleetDeployment", entry.name, uuid(5), spec, status, UNDOABLE);
     const { key, record } = goodRollout("FleetDeployment", entry.name, uuid(5));

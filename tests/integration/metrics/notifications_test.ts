@@ -22,7 +22,7 @@ Deno.test(
   async () => {
     await using world = new World(100);
     for (let index = 0; index < 3 * SITES; index++) {
-      await world.add(`till-${index}`, { build: BUILDS[0], isOld: false, installS: 20, site: `shop-${index % SITES}` });
+      await world.add(`till-${index}`, { build: BUILDS[0], installS: 20, site: `shop-${index % SITES}` });
     }
     await world.run(35);
     await world.startOperator();

@@ -34,11 +34,6 @@ export class ContainerFleet extends SimulatedFleet {
     return device;
   }
 
-  /** Adds a device whose agent takes no delivered secrets, and behaves as `fleet/old_agent.ts` describes. */
-  addWithOldAgent(id: string): Promise<ModelDevice> {
-    return this.add(id, { workloads: { enabled: true, schema: 3 } });
-  }
-
   host(id: string): ContainerHost {
     const host = this.#hosts.get(id);
     assert(host !== undefined, `no device ${id}`);

@@ -15,7 +15,6 @@ import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../../contracts/deployments/entr
 import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
 import type { Bus, BusEntry } from "../../../lib/bus/port.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { asOldAgentReads, asOldAgentReports } from "../fleet/old_agent.ts";
 import { KeptInMemory, startLoop } from "../fleet/start_loop.ts";
 import { TickClock } from "../fleet/tick_clock.ts";
 import type { ModelDevice } from "../releases/simulated_fleet.ts";
@@ -80,18 +79,12 @@ export class ContainerHost {
     agent.reports = reports;
   }
 
-  get #isOld(): boolean {
-    return this.#device.workloads?.schema !== TODAYS_SUPPORT.schema;
-  }
-
   #follow(inbox: readonly BusEntry[]): void {
     const { id, workloads } = this.#device;
     this.#desiredState = applySnapshot(this.#desiredState, readSnapshot(id, inbox)).desiredState;
-    const entries = new Map(this.#desiredState.entries);
-    if (this.#isOld) entries.forEach((entry, token) => entries.set(token, asOldAgentReads(entry)));
-    this.#plain = plainState({ ...this.#desiredState, entries }, id, workloads);
+    this.#plain = plainState(this.#desiredState, id, workloads);
 
-    const workload = [...entries.values()].at(-1)?.workload;
+    const workload = [...this.#desiredState.entries.values()].at(-1)?.workload;
     const tag = workload?.kind === "containers" ? tagOf(workload.containers[0]?.image ?? "") : "-";
     if (tag !== (this.orders.at(-1) ?? "-")) this.orders.push(tag);
   }
@@ -120,9 +113,7 @@ export class ContainerHost {
         const secrets = await this.#bus.bucket(BUCKETS.deviceSecrets);
         return (await secrets.get(deviceSecretKey(id, version)))?.value ?? null;
       },
-      statuses: {
-        show: (views, isWhole) => statuses.show(this.#isOld ? views.map(asOldAgentReports) : views, isWhole),
-      },
+      statuses,
       clock,
       kept: this.#kept,
       resyncMs: RESYNC_MS,
@@ -135,7 +126,7 @@ export class ContainerHost {
     const device = this.#device;
     const publisher = new StatusPublisher({
       deviceId: device.id,
-      ...!this.#isOld && { bootId: device.bootId },
+      bootId: device.bootId,
       bus: {
         get connected() {
           return device.isOnline;

@@ -10,7 +10,6 @@ import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { deployment } from "../../../testing/samples/operator_samples.ts";
-import { DATA_VOLUME } from "../fleet/old_agent.ts";
 import { type ContainerFleet, containerTest, image } from "./container_fleet.ts";
 import { TODAYS_SUPPORT } from "./container_host.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
@@ -331,11 +330,10 @@ containerTest("a corrected secret reaches the devices whose crashes hold a new w
 });
 
 containerTest("an older agent and a device on hold keep what they run until they can take a secret", async (world) => {
-  const old = await world.addWithOldAgent("old");
+  const old = await world.add("old", { workloads: { enabled: true, schema: 3 } });
   await world.addMany(2);
   for (const { id } of world.devices) world.host(id).podman.secrets.add("key");
-  // With this volume, the old agent and its successor run the same container.
-  await world.deploy(image("a", { secrets: [{ name: "key" }], volumes: [DATA_VOLUME] }));
+  await world.deploy(image("a", { secrets: [{ name: "key" }] }));
   await world.operator();
   await settled(world);
   await set(world, "typo");

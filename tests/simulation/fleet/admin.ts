@@ -246,9 +246,9 @@ export class Admin {
     }
     if (reason === "NoCanaryOnline") {
       const labeled = truth.targets(kind).filter(({ id }) => truth.canaries.has(id));
-      // A canary takes no part in a secret's rollout if it got that secret as a repair, or its agent is too old for it.
+      // A canary takes no part in a secret's rollout if it got that secret as a repair.
       const isSecretDue = kind === "deployment" && truth.targets(kind).some((one) => truth.lacksSecret(one));
-      const able = labeled.filter(({ traits }) => isSecretDue && !traits.isOld);
+      const able = isSecretDue ? labeled : [];
       const lacking = able.filter((one) => truth.lacksSecret(one));
       const tried = able.filter(({ workload }) => !workload.wasFailingBeforeSecret);
       const counting = [lacking, tried].find(({ length }) => length > 0) ?? labeled;

@@ -17,7 +17,6 @@ import type { WorkloadLoop } from "../../../agent/workloads/loop/workload_loop.t
 import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { contentOf, type Deployment, DEPLOYMENTS, type Kind, RESOURCES, type Subject } from "./changes.ts";
-import { asOldAgentReads, asOldAgentReports } from "./old_agent.ts";
 import type { Pace } from "./pace.ts";
 import { type Container, type Hardware, Podman } from "./podman.ts";
 import { KeptInMemory, startLoop } from "./start_loop.ts";
@@ -174,7 +173,7 @@ export class AgentLoop {
   }
 
   followDesiredState(): void {
-    const { id, pace, traits: { isOld } } = this.#machine;
+    const { id, pace } = this.#machine;
     const values = [...this.#world.inbox(BUCKETS.desiredState, id)].map(([key, value]) => ({ key, value }));
     if (values.length === 0 && this.#desiredState === NO_DESIRED_STATE) return;
     const before = this.#desiredState;
@@ -185,10 +184,7 @@ export class AgentLoop {
       return;
     }
     pace.onChange(this.#world.nowMs());
-    const entries = [...desiredState.entries].map(([token, entry]) =>
-      [token, isOld ? asOldAgentReads(entry) : entry] as const
-    );
-    this.#plain = plainState({ ...desiredState, entries: new Map(entries) }, id);
+    this.#plain = plainState(desiredState, id);
     for (const kind of DEPLOYMENTS) {
       this.#noteOrder(kind, [...desiredState.entries.values()].findLast(({ name }) => name === RESOURCES[kind].name));
     }
@@ -271,7 +267,7 @@ export class AgentLoop {
     const machine = this.#machine;
     const now = new Date(this.#world.nowMs()).toISOString();
     for (const whole of views) {
-      const view = machine.traits.isOld ? asOldAgentReports(whole) : { ...whole, bootId: machine.bootId };
+      const view = { ...whole, bootId: machine.bootId };
       const before = this.#statuses.get(view.deploymentId);
       if (JSON.stringify(view) === JSON.stringify(before?.view)) continue;
       const since = before !== undefined && isSameSpell(before.view, view) ? before.since : now;

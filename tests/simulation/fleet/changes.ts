@@ -34,8 +34,6 @@ export type Build = (typeof BUILDS)[number];
 /** What a device is. */
 export interface Traits {
   readonly build: Build;
-  /** An agent of an earlier release reports neither its binary nor restarts, and never takes a container back. */
-  readonly isOld: boolean;
   /** How long a download and a switch take. */
   readonly installS: number;
   /** It can download nothing, through no fault of a change. */

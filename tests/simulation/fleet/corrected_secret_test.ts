@@ -5,7 +5,7 @@ import { World } from "./world.ts";
 Deno.test("a corrected secret ends its rollout although the only device that needs a place is broken", async () => {
   await using world = new World(100);
   for (const id of ["d1", "d2", "d3", "d4"]) {
-    await world.add(id, { build: BUILDS[0], isOld: false, installS: 10, isBroken: id === "d4" });
+    await world.add(id, { build: BUILDS[0], installS: 10, isBroken: id === "d4" });
   }
   await world.startOperator();
   await world.run(35);

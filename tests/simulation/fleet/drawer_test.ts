@@ -14,7 +14,7 @@ const [TILLS, SPARES] = [["till-0", "till-1", "till-2"], ["spare-0", "spare-1", 
 /** Three tills that run version 2, after a version 1 that became stable before three spares were put away. */
 async function withSpares(kind: Kind): Promise<World> {
   const world = new World(100);
-  for (const id of [...TILLS, ...SPARES]) await world.add(id, { build: BUILDS[0], isOld: false, installS: 10 });
+  for (const id of [...TILLS, ...SPARES]) await world.add(id, { build: BUILDS[0], installS: 10 });
   await world.startOperator();
   await world.run(35);
   await world.setSecret("--group edge", "first");

@@ -8,7 +8,7 @@ const HOUR_MS = 3_600_000;
 async function shops(tills = 16): Promise<World> {
   const world = new World(100);
   for (let index = 0; index < tills; index++) {
-    await world.add(`till-${index}`, { build: BUILDS[0], isOld: false, installS: 10, site: `shop-${index % 4}` });
+    await world.add(`till-${index}`, { build: BUILDS[0], installS: 10, site: `shop-${index % 4}` });
   }
   await world.startOperator();
   await world.run(35);
@@ -112,7 +112,7 @@ Deno.test("a new device that waits for a held secret keeps no other device from 
   await using world = await shops(4);
   await world.setSecret("--group edge", "typo");
   await world.run(120);
-  await world.add("new", { build: BUILDS[0], isOld: false, installS: 10, site: "new-shop" });
+  await world.add("new", { build: BUILDS[0], installS: 10, site: "new-shop" });
   await world.run(60);
   await world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", 2), maxInFlight: 1 }));
   await world.run(10);

@@ -6,7 +6,7 @@ import { World } from "./world.ts";
 
 Deno.test("an old job that fails to run again shows in status, although the undo is Ready", async () => {
   await using world = new World(1);
-  await world.add("till", { build: BUILDS[0], isOld: false, installS: 5 });
+  await world.add("till", { build: BUILDS[0], installS: 5 });
   await world.run(35);
   await world.startOperator();
   await world.setSecret(GROUP, "first");

@@ -32,7 +32,7 @@ class Shop extends World {
   }
 
   enroll() {
-    return this.add(`till-${this.machines.size}`, { build: BUILDS[0], isOld: false, installS: 20 });
+    return this.add(`till-${this.machines.size}`, { build: BUILDS[0], installS: 20 });
   }
 
   async deploy(content: number): Promise<void> {

@@ -253,7 +253,7 @@ export class Machine {
       at: this.#now,
       uptimeMs: nowMs - startedAtMs,
     });
-    const vitals = { ...beat.vitals, ...!this.traits.isOld && { restarts } };
+    const vitals = { ...beat.vitals, restarts };
     this.#world.publish(BUCKETS.deviceHeartbeat, this.id, bytesOf({ ...beat, intervalMs, vitals, deferred }));
   }
 

@@ -9,7 +9,7 @@ async function quietFleet(ids: string): Promise<World> {
   const world = new World(100);
   for (const id of ids.split(" ")) {
     const labels = { site: "mill", ...id.startsWith("c") && { canary: "true" } };
-    const { pace } = await world.add(id, { build: BUILDS[0], isOld: false, installS: 10 }, labels);
+    const { pace } = await world.add(id, { build: BUILDS[0], installS: 10 }, labels);
     pace.isMetered = true;
     pace.restart(world.nowMs());
     pace.settle();

@@ -15,7 +15,7 @@ const LONG_SOAK = { soakSeconds: 600 };
 /** Four tills on a stable version 1. The first is the canary. */
 async function openShop(kind: Kind): Promise<World> {
   const world = new World(100);
-  for (const id of TILLS) await world.add(id, { build: BUILDS[0], isOld: false, installS: 10 });
+  for (const id of TILLS) await world.add(id, { build: BUILDS[0], installS: 10 });
   await world.startOperator();
   await world.run(35);
   await world.setSecret("--group edge", "first");

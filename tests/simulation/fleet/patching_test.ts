@@ -8,7 +8,7 @@ import { BUILDS } from "./changes.ts";
 import { World } from "./world.ts";
 
 const DAY_MS = 86_400_000;
-const TRAITS = { build: BUILDS[0], isOld: true, installS: 10 };
+const TRAITS = { build: BUILDS[0], installS: 10 };
 
 const unpatched = async (world: World, span: string) =>
   (await world.command(`get devices --unpatched-for ${span} -o name`)).match(/d\d/g);

@@ -16,7 +16,7 @@ export const SILENCE_NOTICED_WITHIN_S = 300;
 /** An agent looks at its containers once a minute. */
 const CHECK_INTERVAL_MS = 60_000;
 
-/** How soon an operator must notice a flaw, in seconds. An older agent's own crashes show only after the fourth. */
+/** How soon an operator must notice a flaw, in seconds. An agent's own crashes may show only after the fourth. */
 export function noticedWithinS(kind: Kind, { afterS, symptom }: Flaw): number {
   if (symptom !== "crashes") return SILENCE_NOTICED_WITHIN_S;
   return kind === "release" ? 120 + 4 * afterS : 120;

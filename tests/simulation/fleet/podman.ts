@@ -66,8 +66,6 @@ export class Podman extends FakeEngine {
     this.#hardware = hardware;
     this.#observer = observer;
     this.clock = new TickClock(() => observer.nowMs());
-    // An older agent gets no secret delivered, so somebody has created it on the device.
-    if (hardware.traits.isOld) this.secrets.add("key");
   }
 
   override async pull(image: string, signal: AbortSignal, options?: PullOptions): Promise<string> {

@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { BUILDS, specOf } from "./changes.ts";
 import { World } from "./world.ts";
 
-const TRAITS = { build: BUILDS[0], isOld: false, installS: 30 };
+const TRAITS = { build: BUILDS[0], installS: 30 };
 
 for (
   const { what, early, labels, name, revision, starting } of [

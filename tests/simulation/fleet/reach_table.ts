@@ -33,7 +33,7 @@ async function runUntil(world: World, isOver: () => boolean | Promise<boolean>):
 async function newFleet(devices: number): Promise<World> {
   const world = new World(devices);
   for (let index = 0; index < devices; index++) {
-    await world.add(`d${index}`, { build: BUILDS[0], isOld: false, installS: 30 + index * 7 % 31 });
+    await world.add(`d${index}`, { build: BUILDS[0], installS: 30 + index * 7 % 31 });
   }
   for (let seconds = 0; seconds < 30; seconds += TICK_S) await world.tick();
   await world.startOperator();

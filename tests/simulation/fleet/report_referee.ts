@@ -105,12 +105,12 @@ export class ReportReferee {
     const targets = [...this.#world.machines.values()].filter(({ id }) => truth.wishes.deployment?.targets.has(id));
     const sickFor = (ms: number) =>
       truth.targets("deployment").filter((one) => nowMs - (this.#servedAtMs.get(one) ?? nowMs) >= ms);
-    // An older agent reports only how its last change went. A container that has just started has had no check yet.
-    const surely = sickFor(COUNTED_WITHIN_MS).filter(({ runs, traits }) =>
-      !traits.isOld && nowMs - (runs.deployment?.startedAtMs ?? nowMs) > FIRST_CHECK_WITHIN_MS
+    // A container that has just started has had no check yet.
+    const surely = sickFor(COUNTED_WITHIN_MS).filter(({ runs }) =>
+      nowMs - (runs.deployment?.startedAtMs ?? nowMs) > FIRST_CHECK_WITHIN_MS
     );
     const perhaps = targets.filter((one) =>
-      one.traits.isOld || nowMs - one.contact.sinceMs < COUNTED_WITHIN_MS || !one.isOnline ||
+      nowMs - one.contact.sinceMs < COUNTED_WITHIN_MS || !one.isOnline ||
       nowMs - (this.#downAtMs.get(one) ?? 0) < RECOVERED_WITHIN_MS
     );
     const { status } = await this.#world.store.get("FleetDeployment", RESOURCES.deployment.name) ?? {};

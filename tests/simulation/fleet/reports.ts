@@ -15,15 +15,17 @@ export function bootId(boot: number): string {
 }
 
 /** What a device info says about the machine and the agent of this content. */
-export function infoOf({ build, isOld, timeZone }: Traits, content: number, metered: boolean) {
+export function infoOf({ build, timeZone }: Traits, content: number, metered: boolean) {
   return {
     schema: 1,
     agentVersion: versionOf(content),
     ...build,
     os: { name: "Debian", version: "12", kernel: "6.1" },
     updater: { version: "1.0.0", capabilities: ["https", APT_FULL_UPGRADE_V1] },
-    ...!isOld && { workloads: { enabled: true, schema: 4 }, binarySha256: binaryOf(content, build), metered },
-    ...!isOld && timeZone && { workloads: { enabled: true, schema: 4, windows: true }, inventory: { timeZone } },
+    workloads: { enabled: true, schema: 4, windows: true },
+    binarySha256: binaryOf(content, build),
+    metered,
+    ...timeZone && { inventory: { timeZone } },
     step: "ready",
   };
 }

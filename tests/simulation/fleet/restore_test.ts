@@ -15,7 +15,7 @@ Deno.test("a bad workload whose first wave a restore has forgotten reaches nobod
     await world.run(seconds);
     referee.judge();
   };
-  const traits = { build: BUILDS[0], isOld: false, installS: 5 };
+  const traits = { build: BUILDS[0], installS: 5 };
   for (let index = 0; index < 12; index++) await world.add(`d${index}`, traits);
   await world.startOperator();
   await world.run(35);
@@ -43,7 +43,7 @@ Deno.test("a bad workload whose first wave a restore has forgotten reaches nobod
 
 Deno.test("a dead device that was quiet in the backup is found out one long interval after the restore", async () => {
   await using world = new World(100);
-  const machine = await world.add("d1", { build: BUILDS[0], isOld: false, installS: 5 });
+  const machine = await world.add("d1", { build: BUILDS[0], installS: 5 });
   await world.startOperator();
   await world.command("device meter d1");
   machine.pace.settle();
@@ -65,7 +65,7 @@ Deno.test("a dead device that was quiet in the backup is found out one long inte
 
 /** A fleet of 24 devices that runs workload 1 with the secret `first`, and a backup of it. */
 async function backedUpFleet(world: World) {
-  const traits = { build: BUILDS[0], isOld: false, installS: 5 };
+  const traits = { build: BUILDS[0], installS: 5 };
   for (let index = 0; index < 24; index++) await world.add(`d${index}`, traits);
   const deploy = async (content: number, soakSeconds = 0) =>
     world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", content), soakSeconds }));
@@ -110,7 +110,7 @@ for (const [what, content] of [["a workload that is half rolled out", 2], ["the 
 
 Deno.test("a retry after a restore gives no device the old secret that its report in the backup names", async () => {
   await using world = new World(100);
-  const machine = await world.add("d1", { build: BUILDS[0], isOld: false, installS: 5 });
+  const machine = await world.add("d1", { build: BUILDS[0], installS: 5 });
   await world.startOperator();
   await world.run(35);
   await world.setSecret("--group edge", "first");

@@ -3,7 +3,7 @@ import { BUILDS, specOf } from "./changes.ts";
 import { stackSpec } from "./stack.ts";
 import { World } from "./world.ts";
 
-const TRAITS = { build: BUILDS[0], isOld: false, installS: 5 };
+const TRAITS = { build: BUILDS[0], installS: 5 };
 const GROUP = "--group edge";
 
 type Workload = (content: number) => object;

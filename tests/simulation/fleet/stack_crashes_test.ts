@@ -28,7 +28,7 @@ class Shop implements AsyncDisposable {
 
   async open(): Promise<this> {
     const { world } = this;
-    const traits = { build: BUILDS[0], isOld: false, installS: TICK_S };
+    const traits = { build: BUILDS[0], installS: TICK_S };
     await world.add("canary", traits, { canary: "true" });
     await world.add("other", traits);
     world.onStart = ({ content, machine }) => void (content === this.#content && this.#reached.add(machine.id));

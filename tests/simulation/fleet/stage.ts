@@ -57,14 +57,14 @@ export class Stage {
   }
 
   /** Call {@link Truth.readSpecs} afterwards. */
-  async enroll(build: Traits["build"] = BUILDS[0], oldShare = 0.2): Promise<Machine> {
+  async enroll(build: Traits["build"] = BUILDS[0]): Promise<Machine> {
     const { dice, world } = this;
     const [site, model] = [dice.pick(SITES), dice.pick(MODELS)];
-    // The model's older agent knows no start order.
-    const isOld = dice.chance(oldShare) && this.variant.stack === undefined;
+    // This unused draw keeps the stories of the seeds that the tests list.
+    dice.chance(0);
     // Names begin with the site, as they do in real fleets, so the first ten names are no fair sample.
-    const id = `${site}${world.machines.size}-${model}-${build.arch[0]}${build.form[0]}${isOld ? "-old" : ""}`;
-    const traits = { build, isOld, installS: TICK_S * Math.ceil((20 + dice.below(25)) / TICK_S), model, site };
+    const id = `${site}${world.machines.size}-${model}-${build.arch[0]}${build.form[0]}`;
+    const traits = { build, installS: TICK_S * Math.ceil((20 + dice.below(25)) / TICK_S), model, site };
     return await world.add(id, traits, { ring: dice.chance(0.6) ? "early" : "late" });
   }
 

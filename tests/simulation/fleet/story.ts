@@ -137,9 +137,10 @@ class Story {
 
   async #setUp(fleet: readonly number[], kinds: readonly Kind[]): Promise<void> {
     const [stage, dice] = [this.#stage, this.#dice];
-    const oldShare = dice.pick([0, 0, 0.3]);
+    // This unused draw keeps the stories of the seeds that the tests list.
+    dice.below(3);
     for (const [index, size] of fleet.entries()) {
-      for (let count = 0; count < size; count++) await stage.enroll(BUILDS[index], oldShare);
+      for (let count = 0; count < size; count++) await stage.enroll(BUILDS[index]);
     }
     stage.world.note(`fleet: ${namesOf(stage.machines)}`);
     await stage.world.run(35);

@@ -10,9 +10,9 @@ import type { Machine } from "./machine.ts";
 import { World } from "./world.ts";
 
 /** A canary and one other device. */
-async function shop({ isOld = false, hasDeployment = true } = {}): Promise<World & { canary: Machine }> {
+async function shop({ hasDeployment = true } = {}): Promise<World & { canary: Machine }> {
   const world = new World(100);
-  const traits = { build: BUILDS[0], isOld, installS: 10 };
+  const traits = { build: BUILDS[0], installS: 10 };
   const canary = await world.add("canary", traits, { canary: "true" });
   await world.add("other", traits);
   await world.startOperator();
@@ -100,16 +100,14 @@ Deno.test("a task goes on once the canary's deployment has recovered, or has lef
   }
 });
 
-Deno.test("a healthy canary passes within seconds of its result, or after two minutes with an older agent", async () => {
-  for (const [isOld, waitS] of [[false, 5], [true, 115]] as const) {
-    await using world = await shop({ isOld });
-    await world.command("task run patch --group edge --yes");
-    while (world.canary.bootedAtMs.length === 0) await world.tick();
-    await world.run(waitS);
-    assertEquals(await progress(world), "CanariesReleased, 1 released");
-    await world.run(20);
-    assertEquals(await progress(world), "AllReleased, 2 released");
-  }
+Deno.test("a healthy canary passes within seconds of its result", async () => {
+  await using world = await shop();
+  await world.command("task run patch --group edge --yes");
+  while (world.canary.bootedAtMs.length === 0) await world.tick();
+  await world.run(5);
+  assertEquals(await progress(world), "CanariesReleased, 1 released");
+  await world.run(20);
+  assertEquals(await progress(world), "AllReleased, 2 released");
 });
 
 Deno.test("a deployment that failed before a task does not hold it up", async () => {

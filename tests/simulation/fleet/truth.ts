@@ -189,9 +189,9 @@ export class Truth {
     );
   }
 
-  lacksSecret({ id, secret, traits }: Machine): boolean {
+  lacksSecret({ id, secret }: Machine): boolean {
     const { secrets } = this.#world;
-    return !traits.isOld && secret !== (secrets.get(`--device ${id}`) ?? secrets.get(GROUP));
+    return secret !== (secrets.get(`--device ${id}`) ?? secrets.get(GROUP));
   }
 
   /** The targets that could have the present content, and do not. An upgrade that lost power waits for a retry. */

@@ -94,7 +94,7 @@ class WindowStory {
     await world.clock.advance(Date.parse(dice.pick(EVES)) - world.nowMs() - 7_200_000);
     for (let count = dice.pick([4, 8, 14, 24]); count > 0; count--) {
       const timeZone = ZONES[count % ZONES.length] ?? "UTC";
-      const traits = { build: BUILDS[0], isOld: false, installS: 20 + TICK_S * dice.below(4), timeZone };
+      const traits = { build: BUILDS[0], installS: 20 + TICK_S * dice.below(4), timeZone };
       await world.add(`${timeZone[0]?.toLowerCase()}${count}`, traits);
     }
     await world.run(35);

@@ -11,7 +11,7 @@ const contents = (world: World) => [...world.machines.values()].map(({ runs }) =
 async function fleetOf(devices: number, settings: object = {}): Promise<World> {
   const world = new World(100);
   for (let index = 0; index < devices; index++) {
-    await world.add(`d${index}`, { build: BUILDS[0], isOld: false, installS: 20, timeZone: "Asia/Tokyo" });
+    await world.add(`d${index}`, { build: BUILDS[0], installS: 20, timeZone: "Asia/Tokyo" });
   }
   await world.startOperator();
   await world.run(35);
@@ -22,17 +22,16 @@ async function fleetOf(devices: number, settings: object = {}): Promise<World> {
   return world;
 }
 
-Deno.test("an older agent is named and waits for a time zone, and an edited window applies to a waiting change", async () => {
+Deno.test("a device without a time zone is named and waits, and an edited window applies to a waiting change", async () => {
   await using world = new World(100);
-  for (const id of ["new", "old"]) {
-    await world.add(id, { build: BUILDS[0], isOld: id === "old", installS: 10, timeZone: "Asia/Tokyo" });
-  }
+  await world.add("tokyo", { build: BUILDS[0], installS: 10, timeZone: "Asia/Tokyo" });
+  await world.add("unknown", { build: BUILDS[0], installS: 10, timeZone: "Nowhere/Town" });
   await world.startOperator();
   await world.run(35);
   await world.setSecret("--group edge", "first");
   await apply(world, { ...specOf("deployment", 1), soakSeconds: 0, window: { start: "02:00", end: "03:00" } });
   await world.run(60);
-  assertStringIncludes(await apply(world, specOf("deployment", 2), "--dry-run"), "1 device (old) will not change");
+  assertStringIncludes(await apply(world, specOf("deployment", 2), "--dry-run"), "1 device (unknown) will not change");
   await apply(world, specOf("deployment", 2));
   await world.run(60);
   assertEquals(contents(world), [1, 1]);
@@ -44,7 +43,6 @@ Deno.test("an older agent is named and waits for a time zone, and an edited wind
   assertEquals(contents(world), [2, 1]);
   await apply(world, { window: { start: "00:10", end: "00:11", timeZone: "UTC" } });
   await world.run(30);
-  assertStringIncludes((await world.fleetctl("status")).out, "1 device (old) may switch after the window closes");
   assertEquals(contents(world), [2, 1]);
   await world.run(420);
   assertEquals(contents(world), [2, 2]);
@@ -111,7 +109,7 @@ Deno.test("a crashing device gets its fix at once, although an earlier fix could
 
 Deno.test("a device whose own window is open waits for a canary in another time zone, and not for a window", async () => {
   await using world = new World(100);
-  const traits = { build: BUILDS[0], isOld: false, installS: 10 };
+  const traits = { build: BUILDS[0], installS: 10 };
   await world.add("canary", { ...traits, timeZone: "America/New_York" }, { canary: "true" });
   await world.add("other", { ...traits, timeZone: "UTC" });
   await world.startOperator();

@@ -76,7 +76,7 @@ class CalendarPlayer {
 
   async play(): Promise<Score> {
     for (const device of this.#calendar.devices) {
-      const machine = await this.#world.add(device.id, { build: BUILDS[0], isOld: false, installS: 20 }, device.labels);
+      const machine = await this.#world.add(device.id, { build: BUILDS[0], installS: 20 }, device.labels);
       this.#machines.set(device, machine);
     }
     await this.#world.setSecret("--group edge", "first");
