@@ -9,14 +9,11 @@ import { Buffer } from "node:buffer";
 import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
 import { bounded } from "../contracts/core/formats.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
+import { isLoopbackHost } from "../lib/ip_ranges.ts";
 import { printable } from "../lib/printable.ts";
 
 const SECRET_HEADER = "X-Fleet-Proxy-Secret";
 const USER_HEADER = "X-Forwarded-User";
-
-export function isLoopbackHost(host: string): boolean {
-  return /^(?:localhost|127(?:\.\d+){3}|::1|\[::1\])$/.test(host);
-}
 
 /** Rejects host names other than loopback, to stop DNS rebinding. Any port passes, so that an SSH tunnel works. */
 export const requireLoopbackName: MiddlewareHandler = async (c, next) => {

@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { createConnection } from "node:net";
 import { parseJson } from "../contracts/core/codec.ts";
 import { defined } from "../contracts/core/defined.ts";
 import { errorText, FleetError, type RetryClass } from "../contracts/core/errors.ts";
@@ -38,11 +39,8 @@ async function connect(path: string): Promise<Connection> {
   }
 }
 
-/**
- * Connects to a socket on Node. `node:net` is loaded only here, so that it takes no memory in the programs on a device.
- */
 async function connectOnNode(path: string): Promise<Connection> {
-  const socket = globalThis.process.getBuiltinModule("node:net").connect(path);
+  const socket = createConnection(path);
   await new Promise((resolve, reject) => socket.once("connect", resolve).on("error", reject));
   const chunks: AsyncIterator<Uint8Array, undefined> = socket[Symbol.asyncIterator]();
   let unread: Uint8Array | undefined;

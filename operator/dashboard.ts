@@ -10,7 +10,6 @@ import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refi
 import { errorText, isFleetError } from "../contracts/core/errors.ts";
 import { absolutePath, shortText } from "../contracts/core/formats.ts";
 import { described } from "../contracts/core/schema.ts";
-import { isLoopbackHost } from "../dashboard/guards.ts";
 import { helpDeskCommands } from "../dashboard/model/help_desk.ts";
 import { DASHBOARD_POLL_MS } from "../dashboard/model/live_fleet.ts";
 import { Dashboard } from "../dashboard/server.ts";
@@ -30,6 +29,7 @@ import { systemClock } from "../lib/deadline.ts";
 import { LOG_LEVELS, type Logger } from "../lib/log.ts";
 import { kubernetesSettings } from "./config.ts";
 import { LISTEN_HOST_DEFAULT, listenHost } from "./metrics/listener.ts";
+import { isLoopbackHost } from "../lib/ip_ranges.ts";
 
 /** The port on which `fleet-operator dashboard` listens by default. */
 const DASHBOARD_PORT_DEFAULT = 8_470;

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { X509Certificate } from "node:crypto";
 import { defined } from "../../contracts/core/defined.ts";
 import type { Heartbeat } from "../../contracts/devices/device.ts";
@@ -147,8 +148,7 @@ export function tokenExpiresMs(text: string): number | null {
   const payload = JWT_REGEXP.exec(text)?.[1];
   if (payload === undefined) return null;
   try {
-    const base64 = payload.replaceAll("-", "+").replaceAll("_", "/");
-    const claims: unknown = JSON.parse(atob(base64));
+    const claims: unknown = JSON.parse(Buffer.from(payload, "base64url").toString());
     if (typeof claims !== "object" || claims === null || !("exp" in claims)) return null;
     const { exp } = claims;
     return typeof exp === "number" && Number.isFinite(exp) && exp > 0 ? exp * 1_000 : null;

@@ -64,8 +64,7 @@ const LOGIN_INVENTORY_MAX_BYTES = 4 * 1_024;
 export function credentialText(credential: Credential): string {
   const login = `${credential.purpose}:${credential.purpose === "join" ? credential.token : credential.receipt}`;
   if (credential.inventory === undefined) return login;
-  const bytes = new TextEncoder().encode(JSON.stringify(credential.inventory));
-  return `${login}:${btoa(String.fromCharCode(...bytes))}`;
+  return `${login}:${new TextEncoder().encode(JSON.stringify(credential.inventory)).toBase64()}`;
 }
 
 /**
@@ -76,8 +75,7 @@ export function claimedInventory(authToken: string): Inventory | undefined {
   const [, , base64] = authToken.split(":");
   if (base64 === undefined) return undefined;
   try {
-    const bytes = Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
-    return decodeBytes(inventory, bytes, LOGIN_INVENTORY_MAX_BYTES);
+    return decodeBytes(inventory, Uint8Array.fromBase64(base64), LOGIN_INVENTORY_MAX_BYTES);
   } catch {
     return undefined;
   }

@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { randomBytes } from "node:crypto";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import type { FileSystem, WritableFile } from "./file_system.ts";
 import { SyncBehindFile, syncDirectory, syncFile } from "./fsync.ts";
@@ -174,7 +175,7 @@ const TEMP_NAME_REGEXP = /^\.(.+)\.[0-9a-f]{16}\.tmp$/;
 
 /** The default {@link TempSuffix}: 64 random bits. */
 export function randomSuffix(): string {
-  return Array.from(crypto.getRandomValues(new Uint8Array(8)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+  return randomBytes(8).toString("hex");
 }
 
 /** A temporary path beside a target. */

@@ -6,8 +6,9 @@
  *
  * @module
  */
-import { canonicalIp } from "../../contracts/containers/workload_rules.ts";
+import { isIP } from "node:net";
 import { onAbort } from "../async.ts";
+import { isInRange } from "../ip_ranges.ts";
 
 export type Environment = (name: string) => string | undefined;
 
@@ -70,25 +71,9 @@ function normalizeHost(host: string): string {
 
 function matchesEntry(host: string, entry: string): boolean {
   if (entry === "*") return true;
-  const bits = addressBits(host);
-  if (bits === undefined) {
-    const domain = entry.replace(/^\*?\./, "");
-    return host === domain || host.endsWith(`.${domain}`);
-  }
-  const [, network = "", length = "128"] = /^([^/]+)(?:\/(\d{1,3}))?$/.exec(entry) ?? [];
-  const isIpv4 = !host.includes(":");
-  // IPv4 addresses are mapped into IPv6 behind a 96-bit prefix.
-  const counted = (isIpv4 ? 96 : 0) + Number(length);
-  return isIpv4 === !network.includes(":") && addressBits(network)?.slice(0, counted) === bits.slice(0, counted);
-}
-
-/** The 128 bits of an address; undefined for a name. */
-function addressBits(host: string): string | undefined {
-  const halves = canonicalIp(host)?.split("::").map((half) => half.split(":").filter((group) => group !== ""));
-  if (halves === undefined) return undefined;
-  const [head = [], tail = []] = halves;
-  const gap = Array.from({ length: 8 - head.length - tail.length }, () => "0");
-  return [...head, ...gap, ...tail].map((group) => parseInt(group, 16).toString(2).padStart(16, "0")).join("");
+  if (isIP(host) !== 0) return isInRange(host, entry);
+  const domain = entry.replace(/^\*?\./, "");
+  return host === domain || host.endsWith(`.${domain}`);
 }
 
 export const environment: Environment = (name: string) => Deno.env.get(name);

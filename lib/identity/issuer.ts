@@ -10,6 +10,7 @@ import { retryAfterMs } from "../http/fetch_error.ts";
 import { createClient } from "../http/proxy.ts";
 import { bodyChunks } from "../http/response_body.ts";
 import { readTrustedAuthorities } from "../http/trusted_authorities.ts";
+import { isLoopbackHost } from "../ip_ranges.ts";
 
 /** Timeout of one request to the issuer, in ms: below the connect timeout, so that a failed login names the issuer. */
 const ISSUER_TIMEOUT_MS = 12_000;
@@ -17,8 +18,6 @@ const ISSUER_TIMEOUT_MS = 12_000;
 export const ISSUER_RESPONSE_MAX_BYTES = 256 * 1_024;
 /** Maximum length of an issuer's URL, an audience, a scope or a claim's name, in characters: each may be a URL. */
 export const IDENTITY_TEXT_MAX_CHARS = 512;
-
-const LOOPBACK_REGEXP = /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/;
 
 /**
  * Decodes an issuer's URL. Whoever can alter an issuer's responses can log in as any device, so plain HTTP must stay on
@@ -32,7 +31,7 @@ export const issuerUrl: Decoder<string> = text({
     if (!URL.canParse(value)) return "is not a URL such as https://auth.example";
     const { hostname, password, protocol, username } = new URL(value);
     if (username !== "" || password !== "") return "must not contain a user or password";
-    return protocol === "https:" || LOOPBACK_REGEXP.test(hostname) ? undefined : "must use https, except on loopback";
+    return protocol === "https:" || isLoopbackHost(hostname) ? undefined : "must use https, except on loopback";
   },
 });
 

@@ -149,7 +149,7 @@ export function loginOf(text: string, host: string, file: string): RegistryLogin
   if (typeof auth !== "string") throw new CredentialHelperError(file, host);
   let pair: string;
   try {
-    pair = new TextDecoder().decode(Uint8Array.from(atob(auth), (character) => character.charCodeAt(0)));
+    pair = new TextDecoder().decode(Uint8Array.fromBase64(auth));
   } catch {
     throw authFileError(file, `its login for ${host} is not valid base64`);
   }

@@ -317,8 +317,7 @@ export class RegistrySession {
   #basicAuthHeader(): string | undefined {
     const { login } = this.#options;
     if (login === undefined) return undefined;
-    const bytes = new TextEncoder().encode(`${login.user}:${login.password}`);
-    return `Basic ${btoa(String.fromCharCode(...bytes))}`;
+    return `Basic ${new TextEncoder().encode(`${login.user}:${login.password}`).toBase64()}`;
   }
 
   async #requestToken(challenge: Extract<Challenge, { kind: "bearer" }>): Promise<string> {

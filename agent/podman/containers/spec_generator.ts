@@ -117,8 +117,7 @@ export function networkOptions({ address, names }: ContainerNetwork): Record<str
  * and the other containers would send to the old one until their ARP caches expire.
  */
 function macAddressOf(address: string): string {
-  const octets = address.split(".").map((octet) => Number(octet).toString(16).padStart(2, "0"));
-  return `02:00:${octets.join(":")}`;
+  return `02:00${Uint8Array.from(address.split("."), Number).toHex().replace(/../g, ":$&")}`;
 }
 
 function networkOf(spec: SpecWithHosts): Record<string, unknown> {

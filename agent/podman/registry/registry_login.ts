@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { Buffer } from "node:buffer";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { registryOf } from "../../../contracts/containers/secrets.ts";
 import { MODE_WORLD_ANY, readGuardedFile } from "../../../lib/config/read_config.ts";
@@ -15,8 +14,9 @@ const REGISTRY_AUTH_MAX_BYTES = 64 * 1_024;
 
 export function loginHeaders(login: RegistryLogin | undefined): Record<string, string> {
   if (login === undefined) return {};
-  const base64 = Buffer.from(JSON.stringify({ username: login.user, password: login.password })).toString("base64");
-  return { "x-registry-auth": base64.replaceAll("+", "-").replaceAll("/", "_") };
+  const json = new TextEncoder().encode(JSON.stringify({ username: login.user, password: login.password }));
+  // Podman needs the padding, which the base64url of `Buffer` leaves out.
+  return { "x-registry-auth": json.toBase64({ alphabet: "base64url" }) };
 }
 
 /**

@@ -67,7 +67,7 @@ const maybeList = <T>(item: Decoder<T>) => optional(list(item, KUBECONFIG_ITEMS_
 
 const base64 = optional((value, path) => {
   try {
-    return atob(anyText(value, path));
+    return new TextDecoder().decode(Uint8Array.fromBase64(anyText(value, path)));
   } catch {
     throw decodeError(path, "is not base64");
   }

@@ -103,7 +103,12 @@ export class KubernetesLogin {
       return { token, cert, key, expiresAtMs: this.#clock.nowMs() + KUBE_LOGIN_REREAD_MS };
     }
     const cluster = exec.provideClusterInfo
-      ? { server, "certificate-authority-data": ca && btoa(ca), "proxy-url": proxyUrl, config }
+      ? {
+        server,
+        "certificate-authority-data": ca && new TextEncoder().encode(ca).toBase64(),
+        "proxy-url": proxyUrl,
+        config,
+      }
       : undefined;
     const run = (signal: AbortSignal) => runPlugin(exec, cluster, signal);
     return await withDeadline(KUBE_EXEC_TIMEOUT_MS, `run ${exec.command}`, run, { signal: this.#closed });

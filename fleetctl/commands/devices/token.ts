@@ -52,6 +52,7 @@ import { note } from "../../render/terminal.ts";
 import type { CommandRunner } from "../../runner.ts";
 import { folderOption } from "../nats/nats_init.ts";
 import { tableLayout } from "../listing.ts";
+import { isLoopbackHost } from "../../../lib/ip_ranges.ts";
 
 const HELP = `
 Examples:
@@ -251,7 +252,7 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
     const revoke = shell`fleetctl token revoke ${id}`;
     await note(terminal, `a token's groups cannot be edited; to correct one, run '${revoke}' and create another token`);
   }
-  if (servers.every((url) => /\/\/(?:localhost|127\.[\d.]+|\[::1\])(?:[:/]|$)/.test(url))) {
+  if (servers.every((url) => isLoopbackHost(URL.parse(url)?.hostname ?? ""))) {
     await note(terminal, `warning: only this machine reaches ${servers[0]}; --device-server names another address`);
   } else await note(terminal, `devices will connect to ${servers.join(", ")}; --device-server names other addresses`);
   if (out !== "-") {

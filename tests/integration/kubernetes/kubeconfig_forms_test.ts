@@ -89,6 +89,24 @@ Deno.test("an exec plugin gets the cluster's extension", async () => {
   assertEquals(await get(await readKubeconfig([file]).finally(() => Deno.remove(file))), "Bearer t");
 });
 
+Deno.test("an exec plugin gets a CA bundle unchanged, whatever letters its comments have", async () => {
+  await using server = serve(({ headers }) => Response.json(headers.get("authorization")));
+  const bundle = `# Főtanúsítvány\n${authority.caCert}`;
+  const data = Buffer.from(bundle).toString("base64");
+  const exec = {
+    apiVersion: "client.authentication.k8s.io/v1",
+    command: "sh",
+    args: ["-c", `case $KUBERNETES_EXEC_INFO in *'"${data}"'*) echo '{"status":{"token":"t"}}'; esac`],
+    provideClusterInfo: true,
+  };
+  const file = await Deno.makeTempFile();
+  await Deno.writeTextFile(file, kubeconfig(server.access.server, { "certificate-authority-data": data }, { exec }));
+  const access = await readKubeconfig([file]).finally(() => Deno.remove(file));
+  assertEquals(await get(access), "Bearer t");
+  // This is the text that a file named by `certificate-authority` gives.
+  assertEquals(await get({ ...access, authority: { value: bundle } }), "Bearer t");
+});
+
 Deno.test("a certificate that the runtime refuses is named, with a remedy", async () => {
   await using server = serve();
   const client = await authority.issue({ client: "admin" });
