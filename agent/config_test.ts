@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { decodeProblems } from "../contracts/core/decode_problems.ts";
+import { decodeProblems } from "../testing/decode_problems.ts";
 import { natsSecretFiles } from "../lib/bus/nats_settings.ts";
 import { type AgentBounds, agentConfig, DEFAULT_BOUNDS } from "./config.ts";
 

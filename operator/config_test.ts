@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { decodeProblems } from "../contracts/core/decode_problems.ts";
+import { decodeProblems } from "../testing/decode_problems.ts";
 import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../contracts/core/limits.ts";
 import { DEFAULT_BOUNDS, operatorConfig } from "./config.ts";
 

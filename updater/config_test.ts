@@ -1,5 +1,5 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { decodeProblems } from "../contracts/core/decode_problems.ts";
+import { decodeProblems } from "../testing/decode_problems.ts";
 import { FleetError } from "../contracts/core/errors.ts";
 import {
   HTTPS_CONNECT_TIMEOUT_MS,

@@ -5,7 +5,7 @@ import { readdirSync } from "node:fs";
 import { basename } from "node:path";
 import { parse, parseAllDocuments } from "yaml";
 import { flag, object } from "../../contracts/core/codec.ts";
-import { decodeProblems } from "../../contracts/core/decode_problems.ts";
+import { decodeProblems } from "../../testing/decode_problems.ts";
 import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { type Schema, schemaOf } from "../../contracts/core/schema.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";

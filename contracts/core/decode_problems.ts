@@ -8,30 +8,6 @@ import { dataPath, decodeError, type Decoder, isOptional, structureOf } from "./
 import { type FleetError, isFleetError } from "./errors.ts";
 
 /**
- * Lists what is wrong with a value, unknown members included, in document order; empty when it is right.
- *
- * @param decoder The decoder of the value
- * @param value A parsed value
- * @param path Dotted path of the value. Defaults to the document itself
- * @example
- * ```ts
- * import { integer, object } from "@nationtech/harmony-fleet/contracts";
- * import { assertEquals } from "@std/assert";
- *
- * const decoder = object({ port: integer(1, 65_535), retries: integer(0) });
- * const problems = decodeProblems(decoder, { port: 0, retris: 3 }).map(({ message }) => message);
- * assertEquals(problems, [
- *   "port: is 0, must be from 1 to 65535",
- *   "retries: is missing",
- *   "retris: is unknown, expected one of port, retries",
- * ]);
- * ```
- */
-export function decodeProblems(decoder: Decoder<unknown>, value: unknown, path = ""): FleetError[] {
-  return [...knownProblems(decoder, value, path), ...unknownProblems(decoder, value, path)];
-}
-
-/**
  * Lists the members that a decoder does not know, as problems.
  *
  * @param decoder The decoder of the value

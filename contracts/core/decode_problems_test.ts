@@ -1,7 +1,8 @@
 import { assertEquals } from "@std/assert";
 import { agentReleaseSpec } from "../releases/agent_release.ts";
 import { decodeError, flag, integer, list, map, nullable, object, optional, refined, structureOf } from "./codec.ts";
-import { decodeProblems, unknownMembers } from "./decode_problems.ts";
+import { unknownMembers } from "./decode_problems.ts";
+import { decodeProblems } from "../../testing/decode_problems.ts";
 import { groupName } from "./formats.ts";
 import { targetSelector } from "../resources/placement.ts";
 

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { assertRejected, assertStrictDecoder } from "../../testing/assert/strict_decoder.ts";
 import { historyRecord, leftOut, planChunk, planManifest, taskRun } from "../../testing/samples/task_documents.ts";
-import { decodeProblems } from "../core/decode_problems.ts";
+import { decodeProblems } from "../../testing/decode_problems.ts";
 import {
   FLEET_SIZE_MAX,
   TASK_DEADLINE_MAX_S,

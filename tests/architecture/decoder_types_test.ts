@@ -19,7 +19,11 @@ const symbols = Object.values(nodes).flatMap((node) => node.symbols);
 
 // The compiler misses a field that only the decoder has, and an optional one that only the type has.
 Deno.test("every decoder of the contracts has exactly the fields of its declared type", async () => {
-  const types = new Map(symbols.map(({ name, declarations }) => [name, declarations[0]?.def?.tsType]));
+  // Two files may use one name, as for `FailureReason`. Only the types that `compare` can follow count.
+  const types = new Map(
+    symbols.map(({ name, declarations }) => [name, declarations[0]?.def?.tsType] as const)
+      .filter(([, type]) => ["typeRef", "array", "typeLiteral"].includes(type?.kind ?? "")),
+  );
   const compared: string[] = [];
 
   function compare(path: string, decoder: unknown, type: DocType | undefined): void {

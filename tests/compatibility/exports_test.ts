@@ -9,7 +9,7 @@ import { pathToFileURL } from "node:url";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { productNumbers } from "../architecture/product_numbers.ts";
 import { type EarlierRelease, importFrom } from "../../testing/builds/earlier_release.ts";
-import { PREVIOUS_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { PREVIOUS_RECORDING } from "./stored_release.ts";
 import { runProgram } from "../../testing/run_program.ts";
 import { numberedTempDir } from "../../testing/temp_files.ts";
@@ -116,9 +116,7 @@ async function checkTypes({ source }: EarlierRelease): Promise<void> {
   await runProgram(Deno.execPath(), args, { cwd: REPOSITORY_ROOT, env: { NO_COLOR: "1" } });
 }
 
-const PREVIOUS_ONLY = { only: [PREVIOUS_RELEASE] };
-
-testWithRelease("code written against the earlier mod.ts type-checks with today's", checkTypes, PREVIOUS_ONLY);
+testWithRelease("code written against the earlier mod.ts type-checks with today's", checkTypes);
 
 testWithRelease("no document that the earlier release accepted has become too large", async (release) => {
   const earlier: Record<string, unknown> = await importFrom(release, "contracts/core/limits.ts");
@@ -127,4 +125,4 @@ testWithRelease("no document that the earlier release accepted has become too la
     /_MAX_(?:BYTES|CHARS)$/.test(name) && typeof value === "number" && (limits.get(name) ?? value) < value
   );
   assertEquals(lowered.map(([name]) => name).filter((name) => !Object.hasOwn(LOWERED, name)), []);
-}, PREVIOUS_ONLY);
+});

@@ -9,7 +9,7 @@ import { nameOf } from "../../testing/builds/earlier_release.ts";
 import { importTestSupport } from "./earlier_test_support.ts";
 import { FIRST_RELEASE, testWithRelease } from "./kept_releases.ts";
 import { operatorLogin } from "./mixed_fleet.ts";
-import { PUBLISHED_RELEASES, STORED_RELEASES, StoredRelease } from "./stored_release.ts";
+import { PREVIOUS_RECORDING, STORED_RELEASES, StoredRelease } from "./stored_release.ts";
 
 /** One line for every option of the earlier release, as people wrote them. */
 const LINES = `
@@ -165,7 +165,7 @@ Deno.test("every command and option of the earlier fleetctl is accepted", async 
     const returns = /^(?:completion|version --client|port-forward) /.test(line);
     assertEquals((await parseLine(line)).kind, returns ? "text" : "run", line);
   }
-  for (const fact of (await Promise.all(PUBLISHED_RELEASES.map((release) => release.lines("fleetctl.txt")))).flat()) {
+  for (const fact of await PREVIOUS_RECORDING.lines("fleetctl.txt")) {
     const [, command = "", option = ""] = /^([^-]*?) ?(--.*)?$/.exec(fact) ?? [];
     const isText = option === "--help" || option === "--version" ||
       ["artifact", "deployment", "device", "image", "nats", "release", "schedule", "secret", "task", "token", "volume"]

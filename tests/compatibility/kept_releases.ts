@@ -49,11 +49,6 @@ export const FIXTURES: URL = new URL("fixtures/", import.meta.url);
 const missing = new Map<string, string | null>();
 for (const commit of ALL_RELEASES) missing.set(commit, await missingHistory(commit));
 
-/** Every earlier release that can be built here. */
-export function availableReleases(): Promise<EarlierRelease[]> {
-  return Promise.all(ALL_RELEASES.filter((commit) => missing.get(commit) === null).map(buildRelease));
-}
-
 /**
  * Registers a test with the previous release, or one for each release in `only`; it is skipped, with the reason in its name, where there is no history to
  * build the release from.

@@ -5,7 +5,7 @@
  *
  * It is run before a schema is raised, with the newest commit that writes the schema as it was. The tests open every
  * folder under `fixtures/`; those of earlier releases stay as they are. `exports.txt` and `fleetctl.txt` are written
- * by hand, and only for a published release.
+ * by hand, and only for the previous release.
  *
  * @module
  */

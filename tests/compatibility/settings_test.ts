@@ -2,7 +2,7 @@
 import { assertEquals, assertObjectMatch } from "@std/assert";
 import { agentConfig } from "../../agent/config.ts";
 import type { Decoder } from "../../contracts/core/codec.ts";
-import { decodeProblems } from "../../contracts/core/decode_problems.ts";
+import { decodeProblems } from "../../testing/decode_problems.ts";
 import { type Schema, schemaOf } from "../../contracts/core/schema.ts";
 import { withRegistryAccess } from "../../fleetctl/artifacts/registry_access.ts";
 import { configFileOf, connectionConfig, connectionSettings } from "../../fleetctl/connection/settings.ts";

@@ -102,6 +102,3 @@ export const JOINED_FLEETS: readonly StoredRelease[] = STORED_RELEASES
 
 /** The previous release's record, the only one that lists the exports and command lines that are promised. */
 export const PREVIOUS_RECORDING: StoredRelease = new StoredRelease(nameOf(PREVIOUS_RELEASE));
-
-/** The records that list command lines. */
-export const PUBLISHED_RELEASES: readonly StoredRelease[] = [PREVIOUS_RECORDING];

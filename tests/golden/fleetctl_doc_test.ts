@@ -6,7 +6,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { join } from "node:path";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
-import { decodeProblems } from "../../contracts/core/decode_problems.ts";
+import { decodeProblems } from "../../testing/decode_problems.ts";
 import { connectionConfig } from "../../fleetctl/connection/settings.ts";
 import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";
 import { parseLine } from "../../testing/fleetctl/memory_fleetctl.ts";

@@ -6,7 +6,7 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { join, relative } from "node:path";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
-import { decodeProblems } from "../../../contracts/core/decode_problems.ts";
+import { decodeProblems } from "../../../testing/decode_problems.ts";
 import { place } from "../../../contracts/resources/placement.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { taskRunSpec } from "../../../contracts/tasks/task_run.ts";
