@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { readdirSync } from "node:fs";
 import { createServer } from "node:net";
 import { resolve } from "node:path";
+import { stdout } from "node:process";
 import * as fleet from "@nationtech/harmony-fleet";
 import * as systemd from "@nationtech/harmony-fleet/systemd";
 
@@ -43,4 +44,4 @@ await assert.rejects(fleet.exchange("state/none", {}, { timeoutMs: 60_000, maxBy
   code: "E_SOCKET_UNREACHABLE",
 });
 
-console.log("passed on Node");
+stdout.write("passed on Node\n");
