@@ -45,6 +45,9 @@ import { type UpgradeTrial, upgradeTrial } from "../devices/upgrade_trial.ts";
 /** Version of the protocol. */
 export const UPDATER_PROTOCOL = 1;
 
+/** The capability of an updater that was installed with a shutdown script that waits for a container's long stop. */
+export const LONG_STOPS_V1 = "LongStopsV1";
+
 /** The phases of an agent upgrade, as the updater's journal records them. */
 export const DURABLE_PHASES = [
   "preparing",
@@ -243,7 +246,7 @@ export const updaterState: Decoder<UpdaterState> = object({
 export type UpdaterState = {
   /** The updater's own version. */
   readonly updaterVersion: string;
-  /** What this updater can do: `https`, `oci`, `AptFullUpgradeV1`, `system-reboot`. */
+  /** What this updater can do: `https`, `oci`, `AptFullUpgradeV1`, `system-reboot`, `LongStopsV1`. */
   readonly capabilities: string[];
   /** Whether a new agent or system upgrade would be refused as busy. */
   readonly busy: boolean;

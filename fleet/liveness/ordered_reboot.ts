@@ -6,7 +6,10 @@
 import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { absencesSince } from "./absences.ts";
 
-/** A device that stays `rebooting` for longer than this is overdue, in ms. This leaves time for a file system check. */
+/**
+ * A device that stays `rebooting` for longer than this is overdue, in ms. This leaves ten minutes for the containers'
+ * long stops, and as many for the rest, such as a file system check.
+ */
 export const REBOOT_OVERDUE_MS = 20 * 60_000;
 
 /**

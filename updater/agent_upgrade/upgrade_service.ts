@@ -13,7 +13,12 @@ import { isActive, isQuarantined, type UpdaterRecord, viewOf } from "../../contr
 import type { Inventory } from "../../contracts/devices/inventory.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/updater/system_upgrade.ts";
-import type { AttemptOutcome, UpdaterResponse, UpdaterState } from "../../contracts/updater/updater_protocol.ts";
+import {
+  type AttemptOutcome,
+  LONG_STOPS_V1,
+  type UpdaterResponse,
+  type UpdaterState,
+} from "../../contracts/updater/updater_protocol.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Mutex } from "../../lib/mutex.ts";
@@ -78,7 +83,7 @@ export class UpgradeService implements UpdaterHandlers {
     const packageProblem = await this.#options.readPackageProblem?.();
     const verdicts = await systemUpgrades.readVerdicts();
     const { reboots } = this.#options;
-    const capabilities = [...schemes, ...systemUpgrades.capabilities, ...reboots?.capabilities ?? []];
+    const capabilities = [...schemes, ...systemUpgrades.capabilities, ...reboots?.capabilities ?? [], LONG_STOPS_V1];
     const state = updaterStateOf(machine.record, { updaterVersion, capabilities, journalUnit });
     return defined({
       ...state,

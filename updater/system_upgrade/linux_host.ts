@@ -28,9 +28,9 @@ export const REBOOT_REPORT_MS = 2_000;
 export const REBOOT_SHOWS_WITHIN_MS = 30_000;
 /**
  * How long the updater waits for a shutdown in progress to terminate it, in ms. After that, the reboot counts as
- * failed. This is twice systemd's own timeout for one job.
+ * failed. This outlasts the stops of the agent, the containers and their user's service manager.
  */
-export const REBOOT_UNDER_WAY_MS = 15 * 60_000;
+export const REBOOT_UNDER_WAY_MS = 20 * 60_000;
 
 interface LinuxHostOptions {
   readonly fs: FileSystem;

@@ -133,17 +133,20 @@ reboot_or_reset() {
 }
 
 # Resets the machine unless it has rebooted in time. A hung driver can block the kernel's own last step, so the process
-# must outlive the shutdown, and systemd spares one whose name begins with "@".
+# must outlive the shutdown, and systemd spares one whose name begins with "@". A container's long stop is no
+# hang, so the process first waits for the unit that stops containers, at most for as long as systemd does.
 schedule_reset() {
   # A container would reset its host.
   [ "$(systemd-detect-virt --container)" = none ] || return 0
   # shellcheck disable=SC2016 # Perl's variables
   systemd-run --quiet --collect --unit=fleet-upgrade-reset --description='Reset if the reboot hangs' --service-type=exec \
-    --property=DefaultDependencies=no --property=IgnoreOnIsolate=yes -- perl -e 'my ($path, $seconds) = @ARGV;
+    --property=DefaultDependencies=no --property=IgnoreOnIsolate=yes -- perl -e 'my ($path, $seconds, $stopping) = @ARGV;
     $0 = q(@fleet-upgrade-reset);
     open(my $trigger, ">", $path) or die;
     sleep $seconds;
-    for my $key (qw(s u b)) { syswrite($trigger, $key); sleep 5 }' "$root/proc/sysrq-trigger" "$TRIAL_SECONDS" 2>/dev/null || :
+    for (1 .. 900) { -d $stopping or last; sleep 1 }
+    for my $key (qw(s u b)) { syswrite($trigger, $key); sleep 5 }' "$root/proc/sysrq-trigger" "$TRIAL_SECONDS" \
+    "$root/sys/fs/cgroup/system.slice/fleet-containers-stop.service" 2>/dev/null || :
 }
 
 check_old_system() {

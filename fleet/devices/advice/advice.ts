@@ -26,6 +26,7 @@ import { agentLogSteps, type ProblemTable } from "./problem_record.ts";
 import { RELEASE_PROBLEMS } from "./release_problems.ts";
 import { CHECK_NAME, lastHeartbeatText, REPORT_PROBLEMS } from "./report_problems.ts";
 import type { DeviceDetails } from "../description/sections.ts";
+import { shutdownAdvice } from "./shutdown_advice.ts";
 import { PIN_OR_WAIT, SYSTEM_PROBLEMS } from "./system_problems.ts";
 import { registryLimitAdvice, savedEditsAdvice, workloadAdvice } from "./workload_advice.ts";
 
@@ -73,6 +74,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     ...awaitedDeployments(details),
     ...registryLimitAdvice(details),
     ...savedEditsAdvice(details),
+    shutdownAdvice(details),
     failedSystemUpgradeAdvice(details),
     ...adviceOn(SYSTEM_PROBLEMS),
     deferralAdvice(details),

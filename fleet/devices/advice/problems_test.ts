@@ -3,6 +3,7 @@ import { BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { DEFER_REASONS } from "../../../contracts/devices/device_blockers.ts";
 import type { Device, DeviceStatus } from "../../../contracts/membership/device_resource.ts";
+import { LONG_STOPS_V1 } from "../../../contracts/updater/updater_protocol.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { conditionSince, MINUTE_MS } from "../../../testing/fleetctl/troubled_fleet.ts";
@@ -188,6 +189,17 @@ Deno.test("describe advises on a registry's limit while the device is online", a
   assertEquals(await adviceOnReport({ status: {} }, limited), ["RegistryLimits"]);
   const offline = await adviceOnReport({ status: { liveness: "Stale" } }, limited);
   assertEquals(offline.includes("RegistryLimits"), false);
+});
+
+Deno.test("describe names the containers whose stop an older updater would cut short at a shutdown", async () => {
+  const problemsWith = async (capabilities: string[], stopTimeoutSeconds: number) => {
+    const fleet = await fleetWith({ status: { capabilities } });
+    const containers = [{ name: "api", image: "localhost/api:1", stopTimeoutSeconds }];
+    await fleet.deployment("shop", { podmanV0: { containers } });
+    return (await shownProblems(fleet)).filter((line) => line.startsWith("ShutdownCutsStops"));
+  };
+  assertStringIncludes((await problemsWith(["https"], 61)).join(), "too old for the stopTimeoutSeconds of shop/api");
+  assertEquals([await problemsWith(["https"], 60), await problemsWith([LONG_STOPS_V1], 600)], [[], []]);
 });
 
 Deno.test("describe advises on a saved edit for as long as the edit is new", async () => {

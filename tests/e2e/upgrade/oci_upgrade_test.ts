@@ -1,6 +1,7 @@
 /** A whole upgrade through a real registry: pushed by fleetctl, fetched by the updater, by tag and by digest. */
 import { assert, assertEquals } from "@std/assert";
 import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../../contracts/devices/device.ts";
+import { LONG_STOPS_V1 } from "../../../contracts/updater/updater_protocol.ts";
 import { startDockerRegistry } from "../../../testing/servers/artifacts/docker_registry.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { startTokenService } from "../../../testing/servers/artifacts/token_service.ts";
@@ -36,7 +37,7 @@ testWith("docker-registry", "a device upgrades from a registry: by tag, then by 
     password: fleet.operatorPassword,
   });
   await fleet.ready();
-  assertEquals((await device.state())?.capabilities, [CAPABILITY_HTTPS, CAPABILITY_OCI]);
+  assertEquals((await device.state())?.capabilities, [CAPABILITY_HTTPS, CAPABILITY_OCI, LONG_STOPS_V1]);
 
   for (const [version, by] of [["1.1.0", "tag"], ["1.2.0", "digest"]] as const) {
     const directory = await Deno.makeTempDir({ dir: fleet.directory, prefix: "build-" });

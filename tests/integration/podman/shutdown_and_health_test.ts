@@ -53,16 +53,26 @@ async function stopContainers({ directory }: PodmanService, state: string): Prom
   assertEquals(code, 0);
 }
 
+/** Starts a container that runs `onStop` for each stop signal. */
+async function startTrapping(
+  service: PodmanService,
+  engine: PodmanEngine,
+  name: string,
+  onStop: string,
+  more: Partial<WorkloadContainer> = {},
+): Promise<string> {
+  const command = ["/bin/sh", "-c", `trap '${onStop}' TERM; : >/out/${name}; while :; do sleep 999 & wait; done`];
+  const id = await start(service, engine, name, { command, ...more });
+  // The first process of a container ignores a signal for which it has no trap yet.
+  await waitUntil(`the trap of ${name}`, () => Deno.stat(`${service.directory}/tmp/${name}`).catch(() => null));
+  return id;
+}
+
 podmanTest("only a shutdown stops containers, each before those that it needs", async (service, engine) => {
-  const recorder = async (name: string, delayS: number, ...needs: string[]) => {
-    const trap = `trap 'sleep ${delayS}; echo ${name} >>/out/stops; exit' TERM`;
-    await start(service, engine, name, {
-      command: ["/bin/sh", "-c", `${trap}; : >/out/${name}; sleep 999 & wait`],
+  const recorder = (name: string, delayS: number, ...needs: string[]) =>
+    startTrapping(service, engine, name, `sleep ${delayS}; echo ${name} >>/out/stops; exit`, {
       dependsOn: needs.map((name) => ({ name })),
     });
-    // The first process of a container ignores a signal for which it has no trap yet.
-    await waitUntil(`the trap of ${name}`, () => Deno.stat(`${service.directory}/tmp/${name}`).catch(() => null));
-  };
   // A dependency that has restarted is younger than those that need it.
   await recorder("web", 1, "cache", "api");
   await recorder("api", 0.5, "db");
@@ -75,6 +85,28 @@ podmanTest("only a shutdown stops containers, each before those that it needs", 
   await stopContainers(service, "stopping");
   assertEquals(await Deno.readTextFile(`${service.directory}/tmp/stops`), "web\napi\ndb\n");
   assertEquals(await running(), 0);
+});
+
+podmanTest("at a shutdown, a slow stop delays no container of another chain", async (service, engine) => {
+  const awaitDatabase = "until [ -e /out/stops ]; do sleep 0.1; done; echo worker >>/out/stops; exit";
+  await startTrapping(service, engine, "worker", awaitDatabase, { stopTimeoutSeconds: 31 });
+  await startTrapping(service, engine, "api", "exit", { dependsOn: [{ name: "db" }] });
+  await startTrapping(service, engine, "db", "echo db >>/out/stops; exit");
+  await stopContainers(service, "stopping");
+  assertEquals(await Deno.readTextFile(`${service.directory}/tmp/stops`), "db\nworker\n");
+});
+
+podmanTest("a shutdown signals no container again, and kills one whose timer is lost", async (service, engine) => {
+  const stops = () => Deno.readTextFile(`${service.directory}/tmp/stops`).catch(() => "");
+  const settings = { stopTimeoutSeconds: 3, dependsOn: [{ name: "db" }] };
+  const api = await startTrapping(service, engine, "api", "echo api >>/out/stops", settings);
+  await startTrapping(service, engine, "db", "echo db >>/out/stops; exit");
+  // A timer that is far too long stands in for one that Podman has lost.
+  const earlierStop = service.podman("stop", "--time", "600", api);
+  await waitUntil("the first signal", async () => await stops() !== "");
+  await stopContainers(service, "stopping");
+  await earlierStop;
+  assertEquals(await stops(), "api\ndb\n");
 });
 
 podmanTest("a container is unhealthy while its checks hang, and healthy once one passes", async (service, engine) => {

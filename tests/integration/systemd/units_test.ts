@@ -1,9 +1,15 @@
-import { assert, assertEquals, assertLessOrEqual } from "@std/assert";
+import { assert, assertEquals, assertLess, assertLessOrEqual } from "@std/assert";
 import { fileURLToPath } from "node:url";
-import { SERVICE_START_TIMEOUT_MS, SERVICE_STOP_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
+import {
+  CONTAINER_STOP_MAX_S,
+  SERVICE_START_TIMEOUT_MS,
+  SERVICE_STOP_TIMEOUT_MS,
+} from "../../../contracts/core/limits.ts";
 import { managedPaths } from "../../../contracts/core/managed_paths.ts";
+import { REBOOT_OVERDUE_MS } from "../../../fleet/liveness/ordered_reboot.ts";
 import { UPDATER_SHUTDOWN_MS } from "../../../updater/commands/serve.ts";
 import { SERVICE_RESTART_DELAY_MS } from "../../../updater/services/service_manager.ts";
+import { REBOOT_UNDER_WAY_MS } from "../../../updater/system_upgrade/linux_host.ts";
 import { canRun, tryProgram } from "../../../testing/run_program.ts";
 
 const FOLDER = fileURLToPath(new URL("../../../deploy/systemd", import.meta.url));
@@ -57,6 +63,17 @@ Deno.test("the updater's unit owns the runtime directory, and stopping it stops 
   // Configuration and journal errors of the program's exit codes.
   assertEquals(unit.get("RestartPreventExitStatus"), "78");
   assertLessOrEqual(UPDATER_SHUTDOWN_MS, spanMs(unit.get("TimeoutStopSec")));
+});
+
+Deno.test("a shutdown has time for the longest stop, and ends before anyone gives up on the reboot", async () => {
+  const script = await Deno.readTextFile(`${FOLDER}/../containers/stop-containers.sh`);
+  const requestS = Number(/^STOP_SECONDS=(\d+)$/m.exec(script)?.[1]);
+  const unitMs = spanMs((await settings("../containers/fleet-containers-stop.service")).get("TimeoutStopSec"));
+  assertLess(CONTAINER_STOP_MAX_S, requestS);
+  assertLess(requestS * 1_000, unitMs);
+  // Debian gives `user@.service`, which stops after the containers, two minutes.
+  const shutdownMs = SERVICE_STOP_TIMEOUT_MS + unitMs + 2 * 60_000;
+  assertLess(shutdownMs, Math.min(REBOOT_UNDER_WAY_MS, REBOOT_OVERDUE_MS));
 });
 
 Deno.test("neither unit needs a writable disk to start", async () => {
