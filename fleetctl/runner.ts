@@ -23,7 +23,7 @@ import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/transport/clear_login.
 import { NatsBus } from "../lib/bus/client/nats_bus.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { printable } from "../lib/printable.ts";
-import { fieldCheckingStore } from "./changes/dropped_fields.ts";
+import { fieldCheckingStore } from "./dropped_fields.ts";
 import { openBus } from "./connection/open_fleet.ts";
 import {
   type ConnectionFlags,

@@ -19,7 +19,7 @@ import { collect, outputOption, type OutputOptions } from "../../arguments.ts";
 import { delayedRemovals, reviewRemovals } from "../../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../../changes/batch.ts";
 import { confirmTasks, readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
-import { refuseDroppedFields } from "../../changes/dropped_fields.ts";
+import { refuseDroppedFields } from "../../dropped_fields.ts";
 import { groupsOf, misspelledGroups, misspelledLabels } from "../../changes/misspelled_groups.ts";
 import {
   type ApplyResult,

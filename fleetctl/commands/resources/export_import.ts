@@ -28,7 +28,7 @@ import { isUnreadable, type MaybeReadable } from "../../../fleet/stores/unreadab
 import { printableJsonLine } from "../../../lib/printable.ts";
 import { noteUnfinished, runBatch } from "../../changes/batch.ts";
 import { readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
-import { refuseDroppedFields } from "../../changes/dropped_fields.ts";
+import { refuseDroppedFields } from "../../dropped_fields.ts";
 import { type FleetState, inWriteOrder, mustFollow } from "../../changes/plan.ts";
 import { PLACEHOLDER_METADATA } from "../../changes/preview.ts";
 import type { ChangeOptions } from "../../changes/question.ts";

@@ -35,7 +35,7 @@ import { secretText } from "../../../fleet/secrets/catalog.ts";
 import { printable } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { predictChange, readFleet, warnOfGroupSource, withSpec } from "../../changes/confirm.ts";
-import { refuseDroppedFields } from "../../changes/dropped_fields.ts";
+import { refuseDroppedFields } from "../../dropped_fields.ts";
 import { conflictError, ofKind } from "../../changes/plan.ts";
 import { changeLine, impactText, removalText } from "../../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange } from "../../changes/question.ts";

@@ -1,14 +1,14 @@
 import { assertEquals, assertNotMatch, assertStringIncludes } from "@std/assert";
-import { BUCKETS } from "../../contracts/buckets.ts";
-import { STABLE_VERSIONS_PREFIX } from "../../contracts/history/stable_versions.ts";
-import { OPERATOR_INFO_KEY } from "../../contracts/resources/operator_info.ts";
-import { versionOf } from "../../fleet/history/content.ts";
-import { ownFields, PREVIOUS_FIELDS } from "../../fleet/resources/known_fields.ts";
-import { bytesOf } from "../../testing/bytes.ts";
-import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
-import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
-import { deployment } from "../../testing/samples/operator_samples.ts";
-import { EXIT } from "../errors.ts";
+import { BUCKETS } from "../contracts/buckets.ts";
+import { STABLE_VERSIONS_PREFIX } from "../contracts/history/stable_versions.ts";
+import { OPERATOR_INFO_KEY } from "../contracts/resources/operator_info.ts";
+import { versionOf } from "../fleet/history/content.ts";
+import { ownFields, PREVIOUS_FIELDS } from "../fleet/resources/known_fields.ts";
+import { bytesOf } from "../testing/bytes.ts";
+import { MemoryFleet } from "../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../testing/fleetctl/memory_fleetctl.ts";
+import { deployment } from "../testing/samples/operator_samples.ts";
+import { EXIT } from "./errors.ts";
 
 const TOO_OLD = "fleet-operator 1.2.3 is too old for this setting; upgrade fleet-operator, and on Kubernetes its CRDs";
 const INIT_REFUSED = `fleetdeployment/web: spec.podmanV0.containers[0].init: ${TOO_OLD}`;

@@ -4,14 +4,14 @@
  *
  * @module
  */
-import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { aroundWrites } from "../../fleet/history/changes.ts";
-import { type FleetAccess, reportedValue } from "../../fleet/ports/fleet_access.ts";
-import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
-import { PREVIOUS_FIELDS, unknownField } from "../../fleet/resources/known_fields.ts";
-import { note, type Terminal } from "../render/terminal.ts";
-import { conflictError } from "./plan.ts";
+import { FleetError } from "../contracts/core/errors.ts";
+import type { ResourceKind } from "../contracts/resources/resource.ts";
+import { qualifiedName } from "../fleet/kinds/registry.ts";
+import { aroundWrites } from "../fleet/history/changes.ts";
+import { type FleetAccess, reportedValue } from "../fleet/ports/fleet_access.ts";
+import type { ResourceStore } from "../fleet/ports/resource_store.ts";
+import { PREVIOUS_FIELDS, unknownField } from "../fleet/resources/known_fields.ts";
+import { note, type Terminal } from "./render/terminal.ts";
 
 const UPGRADE_OPERATOR = "upgrade fleet-operator, and on Kubernetes its CRDs";
 
@@ -75,5 +75,7 @@ function checkFields(verb: string, { kind, name, spec }: SpecWrite, record: Oper
   const field = unknownField(kind, spec, { ...PREVIOUS_FIELDS, ...operator });
   if (field === undefined || operator === undefined) return field;
   const problem = `${field}: fleet-operator ${operator.version} is too old for this setting`;
-  throw conflictError(verb, kind, name, `${problem}; ${UPGRADE_OPERATOR}`);
+  throw new FleetError(`Cannot ${verb} ${qualifiedName(kind, name)}: ${problem}; ${UPGRADE_OPERATOR}`, {
+    code: "E_CONFLICT",
+  });
 }
