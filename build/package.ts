@@ -4,14 +4,14 @@
  *
  * The demo ships as separate bundles, which `fleetctl demo` starts. That keeps its test servers out of `fleetctl`.
  *
- * `deno pack` makes the library, but it cannot stamp a version into a command or limit a command's permissions. So the
- * commands are script builds, whose header needs `/bin/sh` and looks for the Deno that npm has installed. No Node
- * process then stands between a supervisor and the operator.
+ * The commands are script builds, so that each has its version and only its own permissions. Their header needs
+ * `/bin/sh` and looks for the Deno that npm has installed. No Node process then stands between a supervisor and the
+ * operator.
  *
  * @module
  */
-import { execFileSync } from "node:child_process";
-import { dirname, join } from "node:path";
+import { dirname, join, relative } from "node:path";
+import { fileURLToPath } from "node:url";
 import config from "../deno.json" with { type: "json" };
 import { EXIT_CODES, runProgram } from "../lib/program.ts";
 import { errorText, FleetError } from "../contracts/core/errors.ts";
@@ -29,11 +29,8 @@ const BUNDLED = [
   { name: "demo", entryPoint: "demo/main.ts" },
   { name: "simulated-updater", entryPoint: "demo/simulation/updater_main.ts" },
 ];
-
 /** Builds the library, the commands and the demo into `outDir`, which is replaced only on success. */
 export async function buildPackage(outDir: string): Promise<void> {
-  // JSR's checks fail on an export without an explicit type, where `deno pack` would just leave the types out.
-  await runDeno(Deno.execPath(), ["publish", "--dry-run", "--allow-dirty", "--no-check"]);
   await replaceFolder(outDir, { mark: "mod.js" }, async (folder) => {
     await addLibrary(folder);
     await write(join(folder, NOTICES_FILE), await thirdPartyNotices(BUNDLED), 0o644);
@@ -48,16 +45,36 @@ export async function buildPackage(outDir: string): Promise<void> {
   });
 }
 
-/** Writes the library as JavaScript with type declarations into an existing folder. */
+/**
+ * Writes the library as JavaScript with type declarations into an existing folder. `deno pack` would do that too, but it
+ * downloads an unpinned program from GitHub, and we must build behind a mirror of npm.
+ */
 export async function addLibrary(folder: string): Promise<void> {
-  const tarball = join(folder, "library.tgz");
-  await runDeno(Deno.execPath(), ["pack", "--allow-dirty", "--no-source-maps", "--output", tarball]);
-  execFileSync("tar", ["-xzf", tarball, "-C", folder, "--strip-components=1", "--wildcards", "*.js", "*.d.ts"]);
-  await Deno.remove(tarball);
-  // Without this line a declaration file exports its private names too, and tsc reports those that collide.
+  await runDeno(Deno.execPath(), ["transpile", "--declaration", "--outdir", folder, ...await libraryModules()]);
   for (const path of await sourcePaths(folder)) {
-    if (path.endsWith(".d.ts")) await Deno.writeTextFile(join(folder, path), "\nexport {};\n", { append: true });
+    const emitted = await Deno.readTextFile(join(folder, path));
+    await Deno.writeTextFile(join(folder, path), withPackagedPaths(emitted, path));
   }
+}
+
+/**
+ * Makes an emitted file refer to its neighbours in the package. `deno transpile` leaves imports at `.ts`, and its
+ * declarations name sources by their URL on the building machine.
+ */
+function withPackagedPaths(emitted: string, path: string): string {
+  const here = dirname(join(REPOSITORY_ROOT, path));
+  return emitted
+    .replace(/^\/\/\/ <amd-module .*\n/m, "")
+    .replace(/(?<=import\(")file:[^"]+/g, (url) => `./${relative(here, fileURLToPath(url))}`)
+    .replace(/(?<=(?:from |import[ (])"\.[^"]*)\.ts"/g, '.js"');
+}
+
+/** The library's source files, relative to the repository. `mod.ts` reaches every other entry point. */
+export async function libraryModules(): Promise<string[]> {
+  const graph: { modules: { local?: string }[] } = JSON.parse(
+    await runDeno(Deno.execPath(), ["info", "--json", "mod.ts"]),
+  );
+  return graph.modules.flatMap(({ local }) => local === undefined ? [] : [relative(REPOSITORY_ROOT, local)]);
 }
 
 async function write(path: string, text: string, mode: number): Promise<void> {

@@ -11,13 +11,8 @@ import { NOTIFY_MESSAGE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { Backoff, onAbort, pause } from "../async.ts";
 import { type Clock, systemClock } from "../deadline.ts";
 import { requireDeno } from "../runtime.ts";
-import {
-  decodeNotification,
-  encodeNotification,
-  type Notification,
-  notifySocketPath,
-  openDatagram,
-} from "./notification.ts";
+import { openDatagram } from "./datagram.ts";
+import { decodeNotification, encodeNotification, type Notification, notifySocketPath } from "./notification.ts";
 
 /** Initial delay before READY is sent again, in ms. */
 export const NOTIFY_RETRY_MIN_MS = 50;

@@ -6,7 +6,8 @@
  */
 import { spawn } from "node:child_process";
 import { decodeBytes } from "../../contracts/core/codec.ts";
-import { encodeNotification, openDatagram } from "../../lib/systemd/notification.ts";
+import { openDatagram } from "../../lib/systemd/datagram.ts";
+import { encodeNotification } from "../../lib/systemd/notification.ts";
 import { type ServiceProgram, serviceProgram } from "../fakes/service_program.ts";
 
 const STUBBORN = "trap '' TERM INT HUP; while :; do sleep 600; done";

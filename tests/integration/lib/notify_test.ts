@@ -2,7 +2,8 @@ import { assert, assertEquals, assertFalse, assertRejects, assertStrictEquals, a
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { NOTIFY_MESSAGE_MAX_BYTES } from "../../../contracts/core/limits.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
-import { decodeNotification, type Notification, openDatagram } from "../../../lib/systemd/notification.ts";
+import { openDatagram } from "../../../lib/systemd/datagram.ts";
+import { decodeNotification, type Notification } from "../../../lib/systemd/notification.ts";
 import {
   createNotifier,
   listenNotifications,

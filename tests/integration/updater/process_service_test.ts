@@ -3,7 +3,8 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { OsFileSystem } from "../../../lib/durable/os_file_system.ts";
-import { encodeNotification, openDatagram } from "../../../lib/systemd/notification.ts";
+import { openDatagram } from "../../../lib/systemd/datagram.ts";
+import { encodeNotification } from "../../../lib/systemd/notification.ts";
 import { currentBootId, processInfo, sendSignal } from "../../../updater/services/processes.ts";
 import type { ProcessService } from "../../../updater/services/supervisor/process_service.ts";
 import {

@@ -7,12 +7,8 @@ import { errorText, FleetError } from "../../../contracts/core/errors.ts";
 import { pause } from "../../../lib/async.ts";
 import { type Clock, withDeadline } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import {
-  encodeNotification,
-  type Notification,
-  notifySocketPath,
-  openDatagram,
-} from "../../../lib/systemd/notification.ts";
+import { openDatagram } from "../../../lib/systemd/datagram.ts";
+import { encodeNotification, type Notification, notifySocketPath } from "../../../lib/systemd/notification.ts";
 import {
   listenNotifications,
   NOTIFY_RETRY_MAX_MS,
