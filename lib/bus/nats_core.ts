@@ -16,8 +16,6 @@ import {
 } from "@nats-io/nats-core/internal";
 import { TIMER_MAX_MS } from "../deadline.ts";
 
-// The NATS package's public entry point has these names too, but it is CommonJS: importing it too would add 4.7 kB to
-// the agent.
 export {
   createInbox,
   errors,
@@ -26,7 +24,7 @@ export {
   nkeys,
   tokenAuthenticator,
   usernamePasswordAuthenticator,
-} from "@nats-io/nats-core/internal";
+} from "@nats-io/nats-core";
 
 /** An open stream to a server. It yields what the server sends, starting with the greeting. */
 export interface ProtocolStream extends AsyncIterable<Uint8Array> {
@@ -94,19 +92,21 @@ class StreamTransport implements Transport {
 
 /**
  * Logs in on a stream. There is no timeout: end the stream to give up. The package closes the connection when the stream
- * ends, which may have happened by the time that this returns.
+ * ends.
  *
  * @throws the server's refusal, or a `ConnectionError` if the stream ends without one
  */
 export async function logIn(stream: ProtocolStream, login: LoginOptions): Promise<NatsConnection> {
-  // This sets the transport of every connection in the process, because the NATS package has no setting per connection.
+  // The package has no option for the transport. Each new connection takes the one that was set last in the process.
   setTransportFactory({ factory: () => new StreamTransport() });
   const options: StreamOptions = {
     ...login,
     stream,
     reconnect: false,
     resolve: false,
-    ignoreClusterUpdates: true,
+    // After a failed login, the package must not try the servers that this one has announced. `ignoreClusterUpdates`
+    // would prevent that too, but it also hides the announcements from us.
+    waitOnFirstConnect: () => false,
     noAsyncTraces: true,
     timeout: TIMER_MAX_MS,
   };

@@ -4,6 +4,8 @@ import { aborted } from "../async.ts";
 import { errors, isOlderVersion, logIn, type ProtocolStream } from "./nats_core.ts";
 import { AbortableQueue } from "./buckets/watch.ts";
 
+const ANNOUNCED = ["192.0.2.2:4222", "192.0.2.3:4222"];
+
 /** Plays the server in memory. */
 class ScriptedStream implements ProtocolStream {
   readonly isEncrypted = false;
@@ -11,10 +13,12 @@ class ScriptedStream implements ProtocolStream {
   readonly #lines = new AbortableQueue<string>(this.#ending.signal);
   readonly ended = aborted(this.#ending.signal);
   onPing = () => this.say("PONG");
+  readers = 0;
   onHeard = (_line: string) => {};
 
   constructor(serverName = "one") {
-    this.say(`INFO ${JSON.stringify({ server_name: serverName, version: "2.10.0", proto: 1, max_payload: 1_024 })}`);
+    const info = { server_name: serverName, version: "2.10.0", proto: 1, max_payload: 1_024, connect_urls: ANNOUNCED };
+    this.say(`INFO ${JSON.stringify(info)}`);
   }
 
   get isOpen(): boolean {
@@ -26,6 +30,7 @@ class ScriptedStream implements ProtocolStream {
   }
 
   async *[Symbol.asyncIterator](): AsyncIterableIterator<Uint8Array> {
+    this.readers++;
     for (let line; (line = await this.#lines.take()) !== null; this.onHeard(line)) {
       yield new TextEncoder().encode(`${line}\r\n`);
     }
@@ -65,18 +70,21 @@ test("a login fails when its stream ends", async () => {
   await assertRejects(() => logIn(stream, {}), errors.ConnectionError);
 });
 
-test("a stream that ends with the answer to the login leaves a closed connection", async () => {
+test("a stream that ends with the answer to the login fails the login", async () => {
   const stream = new ScriptedStream();
   stream.onHeard = (line) => line === "PONG" && stream.end();
-  const connection = await logIn(stream, {});
-  await connection.closed();
-  assertEquals(connection.isClosed(), true);
+  await assertRejects(() => logIn(stream, {}), errors.ConnectionError);
 });
 
-test("a refused login is an AuthorizationError", async () => {
+test("the connection shows which servers its cluster has announced", async () => {
+  assertEquals((await logIn(new ScriptedStream(), {})).info?.connect_urls, ANNOUNCED);
+});
+
+test("a refused login is an AuthorizationError, and no announced server is tried", async () => {
   const stream = new ScriptedStream();
   stream.onPing = () => stream.say("-ERR 'Authorization Violation'");
   await assertRejects(() => logIn(stream, {}), errors.AuthorizationError);
+  assertEquals(stream.readers, 1);
 });
 
 Deno.test("nats-core: versions compare numerically", () => {

@@ -8,7 +8,7 @@
  */
 import { cpuUsage } from "node:process";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
-import { type KV, Kvm, type KvWatchEntry } from "@nats-io/kv";
+import type { KV, KvWatchEntry } from "@nats-io/kv";
 import { connect } from "@nats-io/transport-node";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { errorText } from "../../../contracts/core/errors.ts";
@@ -23,6 +23,7 @@ import { testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
 import { openTestFleet } from "../../../testing/servers/nats/test_fleet.ts";
 import { startTlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
 import { runProgram } from "../../../testing/run_program.ts";
+import { officialBuckets } from "../../../testing/servers/nats/official_buckets.ts";
 import { SNAPSHOT_READERS } from "./snapshot_readers.ts";
 
 const BUCKET = BUCKETS.deviceInfo;
@@ -71,7 +72,7 @@ async function withBucket(
   const bus = await connectAdminBus({ servers: [url], name: "bench", auth: { kind: "none" } });
   cleanup.defer(() => bus.close());
   await bus.ensureBuckets(BUCKET_SPECS, KEYS, 1);
-  const theirs = await new Kvm(bus.core.connection).open(BUCKET, { allow_direct: true });
+  const theirs = await officialBuckets(bus.core.connection).open(BUCKET, { allow_direct: true });
   await body({ url, bus, ours: await bus.bucket(BUCKET), theirs });
 }
 
@@ -109,10 +110,12 @@ async function certificates(): Promise<void> {
 async function permissions(): Promise<void> {
   const fleet = await openTestFleet();
   const { connection, options } = fleet.a.core;
-  const kvm = new Kvm(jetstream(connection, { apiPrefix: DEVICE_API_PREFIX, watcherPrefix: options.deliveryPrefix }));
+  const kvm = officialBuckets(
+    jetstream(connection, { apiPrefix: DEVICE_API_PREFIX, watcherPrefix: options.deliveryPrefix }),
+  );
   const info = await kvm.open(BUCKET, { allow_direct: true });
   const desired = await kvm.open(BUCKETS.desiredState, { allow_direct: true });
-  const unprefixed = await new Kvm(connection).open(BUCKET);
+  const unprefixed = await officialBuckets(connection).open(BUCKET);
   await (await fleet.operator.bucket(BUCKETS.desiredState)).put("a.web", VALUE);
   print(`package as a device, get: ${await outcome(() => info.get("a"))}`);
   print(`package as a device, put: ${await outcome(() => info.put("a", VALUE))}`);

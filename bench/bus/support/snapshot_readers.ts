@@ -5,12 +5,12 @@
  * @module
  */
 import { DeliverPolicy, jetstream } from "@nats-io/jetstream";
-import { Kvm } from "@nats-io/kv";
 import { connect } from "@nats-io/transport-node";
 import type { BucketName } from "../../../contracts/buckets.ts";
 import { streamName } from "../../../contracts/subjects.ts";
 import { connectBus } from "../../../lib/bus/client/connect.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
+import { officialBuckets } from "../../../testing/servers/nats/official_buckets.ts";
 
 /** Reads a bucket once and gives the number of its keys. */
 export type SnapshotReader = (bucket: BucketName) => Promise<number>;
@@ -31,7 +31,7 @@ async function oursInMap(url: string): Promise<SnapshotReader> {
 
 /** Reads names only; a program would then get each value. */
 async function libraryKeys(url: string): Promise<SnapshotReader> {
-  const manager = new Kvm(await connect({ servers: [url] }));
+  const manager = officialBuckets(await connect({ servers: [url] }));
   return async (name) => {
     const bucket = await manager.open(name);
     let keys = 0;

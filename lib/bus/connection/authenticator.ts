@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Auth, Authenticator } from "@nats-io/nats-core";
+import type { Authenticator } from "@nats-io/nats-core";
 import { errorText } from "../../../contracts/core/errors.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../config/read_config.ts";
 import { decodeWrittenSecret } from "../../config/written_text.ts";
@@ -29,7 +29,7 @@ export function createAuthenticator(auth: BusAuth): Authenticator {
   };
 }
 
-function tryAuthenticate(authenticator: Authenticator, nonce: string | undefined): Auth {
+function tryAuthenticate(authenticator: Authenticator, nonce: string | undefined): ReturnType<Authenticator> {
   try {
     return authenticator(nonce);
   } catch {

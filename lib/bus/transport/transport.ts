@@ -2,8 +2,8 @@
  * Carries the NATS protocol over Deno's sockets, directly or by WebSocket.
  *
  * `@nats-io/transport-node` goes through `node:net`, where a refused login can crash the process: the runtime emits
- * `error` on a socket that has no listeners left. It also verifies the certificate of an IP address against the name
- * `localhost`. This transport and `dial.ts` do neither, report which step failed, and can be aborted.
+ * `error` on a socket that has no listeners left. This transport and `dial.ts` also report which step failed, and can be
+ * aborted.
  *
  * @module
  */

@@ -1,5 +1,4 @@
 import type { StreamConfig } from "@nats-io/jetstream";
-import { Kvm } from "@nats-io/kv";
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
@@ -8,6 +7,7 @@ import { text } from "../../../testing/conformance/bus_subject.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { officialBuckets } from "../../../testing/servers/nats/official_buckets.ts";
 
 async function withBus(body: (bus: TestBus) => Promise<void>): Promise<void> {
   const server = await startNatsServer();
@@ -160,7 +160,7 @@ Deno.test("@nats-io/kv and our bucket read each other's values and deletions", a
   await withBus(async (bus) => {
     await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
     const ours = await bus.bucket(BUCKETS.deviceInfo);
-    const theirs = await new Kvm(bus.core.connection).open(BUCKETS.deviceInfo);
+    const theirs = await officialBuckets(bus.core.connection).open(BUCKETS.deviceInfo);
     await theirs.update("a", "2", await ours.put("a", bytes("1")));
     assertEquals(text(await ours.get("a")), "2");
     await theirs.delete("a");
