@@ -11,11 +11,13 @@ import { DB, type TerminalWindow, type Workstation } from "./workstation.ts";
 const RESTORE = "psql -q --single-transaction -v ON_ERROR_STOP=1";
 /** Prints half of the dump and then stalls. That half must exceed the 256 KiB that gunzip reads before it writes. */
 const HALF_DUMP = "{ head -c $(($(wc -c <dump.gz) / 2)) dump.gz; exec sleep 900; }";
-/** The second restore unpacks the dump on the administrator's machine, and the third changes its user, as `gosu` does. */
+/** Does what `gosu postgres` does, which the image lacks. */
+const AS_POSTGRES = "nsenter -F -S 999 -G 999";
+/** The second restore unpacks the dump on the administrator's machine, and the third changes its user. */
 const RESTORES = [
   `${HALF_DUMP} | fleetctl exec -i ${DB} -- sh -c 'gunzip | ${RESTORE}'`,
   `${HALF_DUMP} | gunzip | fleetctl exec -i ${DB} -- ${RESTORE}`,
-  `${HALF_DUMP} | fleetctl exec -i -u root ${DB} -- su postgres -c 'gunzip | ${RESTORE}'`,
+  `${HALF_DUMP} | fleetctl exec -i -u root ${DB} -- ${AS_POSTGRES} sh -c 'gunzip | ${RESTORE}'`,
 ];
 
 export class CutSessions {
