@@ -30,6 +30,7 @@ export const EXIT = {
   blocked: 9,
   unfinished: 10,
   urgent: 11,
+  killed: 12,
   defect: EXIT_CODES.internal,
   // 130 and 141 are the codes that a shell reports for a process killed by SIGINT or SIGPIPE.
   interrupted: 130,
@@ -57,6 +58,7 @@ export const EXIT_MEANINGS: readonly (readonly [ExitCode, string])[] = [
   [EXIT.blocked, "a release or deployment is held, paused or stuck, or a task has ended without meeting the condition"],
   [EXIT.unfinished, "a wait timed out, or a rollout, revocation, replacement or server migration is unfinished"],
   [EXIT.urgent, "status found something that needs a person now"],
+  [EXIT.killed, "an export wrote its archive, but had to kill a container that writes to the volumes"],
   [EXIT.defect, "internal error (a bug in fleetctl)"],
   [EXIT.interrupted, "interrupted (143 for SIGTERM, 129 for SIGHUP)"],
   [EXIT.outputClosed, "the output pipe was closed"],
