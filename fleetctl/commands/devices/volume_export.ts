@@ -11,6 +11,7 @@ import type { ExportRequest, VolumePlan } from "../../../contracts/support/volum
 import { age, byteSize, duration, joined } from "../../../fleet/display/format.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import type { Stream } from "../../../lib/bus/stream/stream.ts";
+import { systemClock } from "../../../lib/deadline.ts";
 import type { WritableFile } from "../../../lib/durable/file_system.ts";
 import { printable } from "../../../lib/printable.ts";
 import { collect, decodeArgument, parseResourceName } from "../../arguments.ts";
@@ -21,7 +22,7 @@ import { checkTarget, writeArchive } from "../../volumes/archive_file.ts";
 import { exportEffect, exportRequest, leftOutOf, type Manifest } from "../../volumes/export_plan.ts";
 import { inspectArchive } from "../../volumes/inspect_archive.ts";
 import { bytesOfTotal, withTerminalProgress } from "../../volumes/progress.ts";
-import { awaitRemoval } from "../../volumes/retired_device.ts";
+import { planAfterRemoval } from "../../volumes/retired_device.ts";
 import { readSoakLeftMs } from "../../volumes/soak.ts";
 import { readData, readPlan, readUntil, requestPlan, requireTransfers } from "../../volumes/transfer.ts";
 import { type SupportConnection, type TransferState, withSupportConnection } from "./support_session.ts";
@@ -38,6 +39,7 @@ Examples:
 interface ExportFlags extends ChangeOptions {
   readonly output: string;
   readonly volume?: readonly string[];
+  readonly allowRunning?: boolean;
 }
 
 interface ExportOptions extends ExportFlags {
@@ -58,7 +60,8 @@ export function addVolumeExport(volume: Command, runner: CommandRunner): void {
     .argument("<device>", "device name", (name) => parseResourceName(volume, "Device", name))
     .argument("<deployment>", "deployment name", (name) => parseResourceName(volume, "FleetDeployment", name))
     .requiredOption("-o, --output <file>", "the archive to write; required")
-    .option("--volume <name>", "export only this volume; repeatable", collect);
+    .option("--volume <name>", "export only this volume; repeatable", collect)
+    .option("--allow-running", "export from a retired device that still runs the deployment, as when no operator runs");
   addChangeOptions(command).addHelpText("after", HELP).action(
     (deviceId: string, deployment: string, flags: ExportFlags) => {
       for (const name of flags.volume ?? []) decodeArgument(command, () => volumeName(name, "--volume"));
@@ -93,12 +96,16 @@ async function reviewExport(
   { client, core }: SupportConnection,
   runner: CommandRunner,
 ): Promise<ExportRequest> {
-  const { terminal } = runner.world;
-  const { deployment, deviceId, exists, output, volume = [] } = options;
+  const { signal, terminal } = runner.world;
+  const { allowRunning = false, deployment, deviceId, exists, output, volume = [], what } = options;
   await requireTransfers(client);
   const { isRetired, manifest } = await consultFleet(options, core, runner);
   const request = exportRequest(deployment, volume, manifest);
-  const plan = await requestPlan(client, { export: request });
+  const ask = () => requestPlan(client, { export: request });
+  const onWait = () => note(terminal, `${deviceId} is retired; waiting until it has stopped ${deployment} for good`);
+  const plan = isRetired
+    ? await planAfterRemoval({ what, allowRunning, requestPlan: ask, onWait, clock: systemClock, signal })
+    : await ask();
   if (isRetired && plan.deployment !== undefined) {
     await note(terminal, `warning: ${deviceId} still runs ${deployment}, so the export will lack what it writes later`);
   }
@@ -109,7 +116,7 @@ async function reviewExport(
 }
 
 /**
- * Reads what the fleet knows of the device and the deployment, once an export may begin.
+ * Reads what the fleet knows of the device and the deployment.
  *
  * @throws {FleetError} `E_STATE` during the device's soak of the deployment
  */
@@ -127,9 +134,7 @@ async function consultFleet(
     const problem = `the device is in its soak of a change, and must keep running it; try again in ${age(leftMs)}`;
     throw new FleetError(`Cannot ${options.what}: ${problem}`, { code: "E_STATE" });
   }
-  const isRetired = device?.spec.retired !== undefined;
-  if (isRetired) await awaitRemoval(options, fleet, runner.world);
-  return { manifest: deployment?.spec.podmanV0.containers, isRetired };
+  return { manifest: deployment?.spec.podmanV0.containers, isRetired: device?.spec.retired !== undefined };
 }
 
 /** Follows an export on its stream, and keeps `state` up to date. */

@@ -187,27 +187,27 @@ Deno.test("an export is refused during the device's soak, unless the device is h
   assertEquals((await run(line)).code, EXIT.ok);
   await run("device unhold d1");
   await run("device retire d1");
-  assertEquals((await run(line)).code, EXIT.ok);
+  assertEquals((await run(`${line} --allow-running`)).code, EXIT.ok);
 });
 
-Deno.test("an export from a replaced device waits for the removal of its containers, or warns that they run", async () => {
+Deno.test("an export from a replaced device waits until the application has stopped, unless it may still run", async () => {
   await using stack = new AsyncDisposableStack();
-  const { bus, device, file, run } = await openFleet(stack);
+  const { device, file, run } = await openFleet(stack);
   device.archive = ARCHIVE;
-  const [at, deploymentId] = [instantAt(Date.now()), crypto.randomUUID()];
-  const status = { schema: 1, deviceId: "d1", deploymentId, name: "web", phase: "ready", containers: [] };
-  const statuses = await bus.bucket(BUCKETS.deploymentStatus);
-  await statuses.put(`d1.${deploymentId}`, bytesOf({ ...status, since: at, updatedAt: at }));
   await run("device replace d1 d9");
+  const line = `volume export d1 web -o ${file}`;
+
+  const allowed = await run(`${line} --allow-running`);
+  assertEquals(allowed.code, EXIT.ok);
+  assertStringIncludes(allowed.err, "warning: d1 still runs web, so the export will lack what it writes later");
 
   const terminal = new MemoryTerminal();
-  const exporting = run(`volume export d1 web -o ${file}`, terminal);
-  await waitUntil("the wait", () => terminal.stderr.includes("waiting until it has removed the containers of web"));
-  assertEquals(device.transfers, []);
-  await statuses.delete(`d1.${deploymentId}`);
+  const exporting = run(line, terminal);
+  await waitUntil("the wait", () => terminal.stderr.includes("waiting until it has stopped web for good"));
+  assertEquals(device.transfers.length, 1);
+  device.plan = { volumes: ["data"], leftOut: [], unused: [], jobs: [] };
   const { code, err } = await exporting;
-  assertEquals(code, EXIT.ok);
-  assertStringIncludes(err, "warning: d1 still runs web, so the export will lack what it writes later");
+  assertEquals([code, err.includes("warning")], [EXIT.ok, false]);
 });
 
 Deno.test("an import says what it replaces, needs a confirmation, and sends the archive", async () => {
