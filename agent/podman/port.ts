@@ -43,6 +43,31 @@ export const KILLED_EXIT_CODE = 137;
 /** The exit codes that stopping a container can cause: 0 for a clean exit, 137 for SIGKILL and 143 for SIGTERM. */
 export const STOPPED_EXIT_CODES: readonly number[] = [0, KILLED_EXIT_CODE, 143];
 
+/** How much earlier than the agent expects it Podman's timer can kill a stopping container, in ms. */
+const STOP_TIMER_SLACK_MS = 1_000;
+
+/**
+ * Whether a stop has ended with the kill at its timeout. Podman records that kill like any other exit with its code.
+ *
+ * @param earlyMs How long before the stop's deadline the container exited
+ */
+export function wasKilledAtTimeout(exitCode: number | undefined, earlyMs: number): boolean {
+  return exitCode === KILLED_EXIT_CODE && earlyMs <= STOP_TIMER_SLACK_MS;
+}
+
+/** How a stop has ended. `killed` means that the container had not exited within its stop timeout. */
+export type StopOutcome = "stopped" | "killed";
+
+/** Lets a caller follow a graceful stop. */
+export interface StopWatch {
+  /** The time that is left if the container is already stopping, in ms. Defaults to its whole stop timeout. */
+  readonly leftMs?: number;
+  /** Called once a living container has had its stop signal, with the time until it is killed and its stop timeout. */
+  readonly onSignalled?: (stop: { readonly leftMs: number; readonly timeoutS: number }) => void;
+  /** Ends the wait with the signal's reason. A stop that has begun goes on. */
+  readonly signal?: AbortSignal;
+}
+
 export interface EngineContainer {
   readonly id: string;
   readonly imageId: string;
@@ -349,14 +374,15 @@ export interface ContainerEngine {
   rename(id: string, name: string): Promise<void>;
   /**
    * Stops a container within its own stop timeout and waits for it. Its restart policy does not bring it back, even if
-   * it was between two runs. Does nothing if it is stopped or missing.
+   * it was between two runs. Does nothing if it is stopped or missing. A container that is already stopping gets no
+   * second signal, and is killed when its time is up.
    *
    * @param kill Kills the container at once, so that it cannot exit with 0 and look like a finished job
    */
-  stop(id: string, kill?: boolean): Promise<void>;
+  stop(id: string, kill?: boolean, watch?: StopWatch): Promise<StopOutcome>;
   /**
    * Removes a stopped container, or does nothing if it is missing. Its volumes are kept, even if the power fails during
-   * the removal.
+   * the removal. Refuses a container that is running or still stopping.
    */
   remove(id: string): Promise<void>;
   /**

@@ -33,8 +33,8 @@ export const LABELS = {
 } as const;
 
 /**
- * The label that lists a container's dependencies, separated by commas. `stop-containers.sh` reads it to stop
- * containers in the right order. Its value is never empty, because the script would take that for a missing label.
+ * The label that lists a container's dependencies, separated by commas. The agent and `stop-containers.sh` read it to
+ * stop containers in the right order. Its value is never empty, because the script would take that for a missing label.
  */
 const DEPENDS_ON_LABEL = `${OWN_LABEL_PREFIX}depends-on`;
 
@@ -174,6 +174,15 @@ export function matchesSpec(owner: Ownership, digests: Readonly<Record<string, s
 /** Reads the identity with which a container was created. Older agents set none, so Podman named it after its ID. */
 export function labelledIdentity({ id, labels }: EngineContainer): Identity {
   return defined({ hostname: labels[HOSTNAME_LABEL] ?? id.slice(0, 12), address: labels[ADDRESS_LABEL] });
+}
+
+/** Whether `client` was created with `server` in its `dependsOn`. */
+export function isDependantOf(
+  { labels: server }: Pick<EngineContainer, "labels">,
+  { labels: client }: Pick<EngineContainer, "labels">,
+): boolean {
+  if (server[LABELS.deploymentId] !== client[LABELS.deploymentId]) return false;
+  return client[DEPENDS_ON_LABEL]?.split(",").includes(server[LABELS.container] ?? "") ?? false;
 }
 
 export function containerSpec(

@@ -7,6 +7,7 @@
  * - an anonymous volume that is not attached to a container is forgotten, and stays on the disk;
  * - a container that is missing at that moment may come back with another address and host name;
  * - a finished one-off job runs again if the agent had removed its damaged container;
+ * - a container that is stopping gets its whole stop timeout again;
  * - a container that a shutdown stopped can be mistaken for a finished job.
  *
  * @module
@@ -182,6 +183,22 @@ const keptDowntime = object({
 });
 export type KeptDowntime = Decoded<typeof keptDowntime>;
 
+/** A stop whose signal has been sent. Podman does not record when that was. */
+const keptStop = object({
+  /** The container's run, as `<id>@<start time>`. */
+  run: slotText,
+  /** Identifies the container, as `<deployment UUID>/<container>`. */
+  slot: slotText,
+  /** When the container is killed, in ms since the epoch. */
+  endsAtMs: integer(0),
+  timeoutS: integer(0),
+});
+export type KeptStop = Decoded<typeof keptStop>;
+
+/** The kill of a container that had not exited within its stop timeout. `atMs` is in ms since the epoch. */
+const keptKill = object({ slot: slotText, atMs: integer(0), timeoutS: integer(0) });
+export type KeptKill = Decoded<typeof keptKill>;
+
 const keptWorkload = object({
   /**
    * The schema version in which this deployment was received. An older agent must reject a newer schema, because that
@@ -344,6 +361,8 @@ export const keptWorkloads = object({
   downtimes: optional(list(keptDowntime, DEVICE_CONTAINERS_MAX)),
   /** The containers that a system shutdown stopped, as `<id>@<start time>`. Each is listed until it starts again. */
   interruptedRuns: optional(list(slotText, DEVICE_CONTAINERS_MAX)),
+  stops: optional(list(keptStop, DEVICE_CONTAINERS_MAX)),
+  kills: optional(list(keptKill, DEVICE_CONTAINERS_MAX)),
 });
 export type KeptWorkloads = Decoded<typeof keptWorkloads>;
 

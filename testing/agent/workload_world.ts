@@ -113,6 +113,7 @@ export class WorkloadWorld {
 
   constructor() {
     this.engine.images.add(IMAGE);
+    this.engine.stopClock = this.clock;
   }
 
   /** Runs a test, and ends the life that it has left. */
@@ -143,7 +144,9 @@ export class WorkloadWorld {
   /** Ends the life that runs, if one does, and waits for it. */
   async end(): Promise<void> {
     this.#life?.end();
-    await this.#life?.ended.catch(() => {});
+    const ended = this.#life?.ended.catch(() => {}) ?? Promise.resolve();
+    // An exiting agent still waits a while for a container that is stopping.
+    await (this.engine.all.some(({ state }) => state === "stopping") ? this.clock.advanceUntil(ended, 60_000) : ended);
     this.#life = null;
   }
 

@@ -42,10 +42,17 @@ function labelsOf(filters: string | null): Record<string, string | null> {
   }));
 }
 
-/** Answers a container's request: `start`, `stop`, `unpause`, `rename`, `healthcheck`, or none to remove it. */
+/** Unlike the agent's engine, Podman sends a second signal to a container that is already stopping. */
+async function stop(engine: FakeEngine, id: string, kill: boolean): Promise<void> {
+  if (!kill && engine.all.some((one) => one.id === id && one.state === "stopping")) engine.signal(id);
+  await engine.stop(id, kill);
+}
+
+/** Answers a container's request: `start`, `kill`, `stop`, `unpause`, `rename`, `healthcheck`, or none to remove it. */
 async function change(engine: FakeEngine, id: string, action: string, query: URLSearchParams): Promise<Response> {
   if (action === "start") await engine.start(id);
-  else if (action === "stop") await engine.stop(id, query.get("timeout") === "0");
+  else if (action === "kill") await engine.stop(id, true);
+  else if (action === "stop") await stop(engine, id, query.get("timeout") === "0");
   else if (action === "unpause") await engine.unpause(id);
   else if (action === "rename") await engine.rename(id, query.get("name") ?? "");
   else if (action === "healthcheck") await engine.checkHealthEarly(id);
@@ -75,6 +82,7 @@ function specOf({ healthconfig, secret_env: variables = {}, secrets = [], volume
   const files = secrets.map(({ Source }) => ({ name: Source, env: "" }));
   return {
     ...spec,
+    stopTimeoutS: spec.stop_timeout,
     ...(spec.restart_policy === "no" ? { restartPolicy: spec.restart_policy } as const : {}),
     ...Object.entries(spec.Networks ?? {}).map(([name, sent]) => ({ network: networkOf(name, sent) }))[0],
     volumes: volumes.filter(({ IsAnonymous }) => !IsAnonymous)
@@ -98,6 +106,7 @@ type SentSpec = Omit<ContainerSpec, "healthCheck" | "secrets" | "volumes"> & {
   readonly Networks?: Readonly<Record<string, SentNetwork>>;
   readonly healthconfig?: { readonly Test: readonly string[]; readonly StartPeriod?: number };
   readonly restart_policy?: string;
+  readonly stop_timeout: number;
   readonly secret_env?: Readonly<Record<string, string>>;
   readonly secrets?: readonly { readonly Source: string }[];
   readonly volumes?: readonly { readonly Name: string; readonly Dest: string; readonly IsAnonymous?: boolean }[];
@@ -127,7 +136,11 @@ async function inspect(engine: FakeEngine, nameOrId: string, logFileOf: LogFileO
     Id: id,
     Name: name,
     StaticDir: `${dirname(logFile)}/overlay-containers/${id}/userdata`,
-    Config: { Labels: labels, Healthcheck: { StartPeriod: (engine.specOf(id).healthCheck?.startPeriodS ?? 0) * 1e9 } },
+    Config: {
+      Labels: labels,
+      StopTimeout: engine.specOf(id).stopTimeoutS,
+      Healthcheck: { StartPeriod: (engine.specOf(id).healthCheck?.startPeriodS ?? 0) * 1e9 },
+    },
     Mounts: volumes.map(({ name, target }) => ({ Name: name, Destination: target })),
     NetworkSettings: { Networks: joined && { [joined.name]: { IPAddress: engine.addresses.leaseOf(id) ?? "" } } },
     RestartCount: restarts,

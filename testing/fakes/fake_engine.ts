@@ -16,10 +16,14 @@ import type {
   OnPulled,
   PullOptions,
   SecretStore,
+  StopOutcome,
+  StopWatch,
 } from "../../agent/podman/port.ts";
 import { engineReference, mountedVolumes } from "../../agent/podman/containers/spec_generator.ts";
 import { LABELS } from "../../agent/workloads/container_labels.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
+import { pause, untilAborted } from "../../lib/async.ts";
+import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { FakeAddresses } from "./fake_addresses.ts";
 import { FakeCheckoutStorage } from "./fake_checkout_storage.ts";
 import { FakeClock } from "./fake_clock.ts";
@@ -37,6 +41,8 @@ interface Made {
   lostPaths?: readonly string[];
   /** The device's folders on which a disk was mounted during its run. */
   missedMounts?: readonly string[];
+  /** Set while a slow stop is under way. `timer` is Podman's, and `exit` aborts when the process has ended. */
+  stop?: { readonly timer: AbortController; readonly exit: AbortController };
 }
 
 /** A registry's response to a pull: the image, an error, nothing until released, or a download to play. */
@@ -111,6 +117,14 @@ export class FakeEngine implements ContainerEngine, ImageStore {
   readonly broken = new Map<string, string>();
   /** By container ID: what it has written outside its volumes, in bytes. Its removal gives that back to {@link free}. */
   readonly written = new Map<string, number>();
+  /**
+   * How long a container takes to exit after its stop signal, in ms on {@link stopClock}. A second signal ends it at once with
+   * the code 1, as it does many servers.
+   */
+  stopMsOf: (container: EngineContainer) => number = () => 0;
+  stopClock: Clock = systemClock;
+  /** The name of the container for each stop signal that was sent. */
+  readonly signalled: string[] = [];
   /** Each call, as `create web.app`, before it has happened. */
   readonly calls: string[] = [];
   /** Called before each call, with its number from 0; what it throws comes in the call's place. */
@@ -314,6 +328,8 @@ export class FakeEngine implements ContainerEngine, ImageStore {
       const { container, isDamaged, spec } = this.#must(id, "start");
       const problem = isDamaged
         ? "creating overlay mount: no such file or directory"
+        : container.state === "stopping"
+        ? "container state improper"
         : this.broken.get(spec.name) ?? this.broken.get(container.name) ?? this.#portProblem(id);
       if (problem !== undefined) throw engineError("E_ENGINE_REFUSED", `Cannot start ${container.name}: ${problem}`);
       if (container.phase !== "running") {
@@ -341,14 +357,46 @@ export class FakeEngine implements ContainerEngine, ImageStore {
     });
   }
 
-  async stop(id: string, kill = false): Promise<void> {
-    await this.#change(`stop ${this.#nameOf(id)}`, () => {
-      const { phase, state } = this.#containers.get(id)?.container ?? {};
-      if (phase !== "running" && state !== "stopping") return;
+  async stop(id: string, kill = false, watch: StopWatch = {}): Promise<StopOutcome> {
+    const timeoutS = this.#containers.get(id)?.spec.stopTimeoutS ?? 0;
+    let leftMs = timeoutS * 1_000;
+    const exit = await this.#change(`stop ${this.#nameOf(id)}`, () => {
+      const made = this.#containers.get(id);
+      if (made === undefined || made.container.phase !== "running" && made.container.state !== "stopping") return;
       // Podman 5 first writes to its database.
       if (this.#lacksRoom) throw new DiskFullError(`Cannot stop ${this.#nameOf(id)}: database or disk is full`);
-      this.exit(id, kill ? 137 : 0);
+      if (kill) return this.exit(id, 137);
+      if (made.container.state === "stopping") leftMs = Math.min(leftMs, watch.leftMs ?? Infinity);
+      else this.signal(id);
+      watch.onSignalled?.({ leftMs, timeoutS });
+      if (this.#containers.get(id)?.container.state !== "stopping") return;
+      return (made.stop ??= { timer: new AbortController(), exit: new AbortController() }).exit.signal;
     });
+    if (exit === undefined) return "stopped";
+    const overdue = pause(this.stopClock, leftMs, exit);
+    await (watch.signal === undefined ? overdue : untilAborted(overdue, watch.signal));
+    if (!exit.aborted) this.exit(id, 137);
+    return this.#containers.get(id)?.container.exitCode === 137 ? "killed" : "stopped";
+  }
+
+  /** What Podman does for a stop request: it sends the stop signal, and kills the container after its timeout. */
+  signal(id: string): void {
+    const made = this.#must(id, "stop");
+    this.signalled.push(made.container.name);
+    if (made.container.state === "stopping") return this.exit(id, 1);
+    const stopMs = this.stopMsOf(made.container);
+    if (stopMs === 0) return this.exit(id, 0);
+    this.#put(id, { phase: "other", state: "stopping" });
+    const { exit, timer } = made.stop = { timer: new AbortController(), exit: new AbortController() };
+    const exitAfter = (ms: number, code: number, signal: AbortSignal) =>
+      this.stopClock.sleep(ms, signal).then(() => this.exit(id, code), () => {});
+    if (stopMs < Infinity) exitAfter(stopMs, 0, exit.signal);
+    exitAfter(made.spec.stopTimeoutS * 1_000, 137, AbortSignal.any([exit.signal, timer.signal]));
+  }
+
+  /** What a restart of Podman's service does to the stops under way: nothing kills their containers any more. */
+  loseStopTimers(): void {
+    for (const { stop } of this.#containers.values()) stop?.timer.abort();
   }
 
   /** @param withVolumes Also removes its anonymous volumes, which older agents ask for */
@@ -356,8 +404,9 @@ export class FakeEngine implements ContainerEngine, ImageStore {
     await this.#change(`remove ${this.#nameOf(id)}`, () => {
       const made = this.#containers.get(id);
       if (made === undefined) return;
-      if (made.container.phase === "running") {
-        throw engineError("E_ENGINE_REFUSED", `Cannot remove ${made.container.name}: it is running`);
+      const { name, phase, state } = made.container;
+      if (phase === "running" || state === "stopping") {
+        throw engineError("E_ENGINE_REFUSED", `Cannot remove ${name}: it is ${state}`);
       }
       this.#containers.delete(id);
       this.addresses.joined.delete(id);
@@ -487,7 +536,8 @@ export class FakeEngine implements ContainerEngine, ImageStore {
   powerCut(): void {
     this.addresses.powerCut();
     for (const { container } of this.#containers.values()) {
-      if (container.phase === "running") this.#put(container.id, { phase: "exited", state: "exited", exitedAtS: 0 });
+      const isAlive = container.phase === "running" || container.state === "stopping";
+      if (isAlive) this.#put(container.id, { phase: "exited", state: "exited", exitedAtS: 0 });
       this.#put(container.id, { restarts: 0 });
     }
   }
@@ -592,6 +642,9 @@ export class FakeEngine implements ContainerEngine, ImageStore {
     const { restarts, ...container } = { ...made.container, ...change };
     if (container.phase !== "running") delete container.previousExitCode;
     made.container = restarts ? { ...container, restarts } : container;
+    if (container.state === "stopping") return;
+    made.stop?.exit.abort();
+    delete made.stop;
   }
 
   #must(id: string, what: string): Made {

@@ -21,6 +21,7 @@ function fakeWorld(engine = new FakeEngine()): EngineWorld {
     damageContainer: (id) => Promise.resolve(engine.damageContainer(id)),
     exit: ({ id }, code) => Promise.resolve(engine.exit(id, code)),
     becomeReady: () => engine.isReady = () => true,
+    delayStops: (stopMs) => engine.stopMsOf = () => stopMs,
     crash: (id, times) => engine.restart(id, times),
     restartAfter: (id, code) => engine.restart(id, 1, code),
     write: (id, sizeBytes) => void engine.written.set(id, sizeBytes),

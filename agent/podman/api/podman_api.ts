@@ -5,10 +5,9 @@
  */
 import type { Decoder } from "../../../contracts/core/codec.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
-import { CONTAINER_STOP_MAX_S } from "../../../contracts/core/limits.ts";
 import { engineError, refusalOf } from "../engine_error.ts";
 import { type PodmanVersions, refusalText, versions } from "./podman_answers.ts";
-import { PODMAN_REQUEST_TIMEOUT_MS, type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";
+import { type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";
 
 export class PodmanApi extends PodmanHttp {
   /**
@@ -44,14 +43,6 @@ export function readVersions(api: Pick<PodmanApi, "get">, signal?: AbortSignal):
 /** The request for everything that Podman knows about a container. */
 export function inspectRequest(id: string): Omit<PodmanRequest, "method"> {
   return { what: `inspect ${id.slice(0, 12)}`, path: `${containerPath(id)}/json` };
-}
-
-/** The request to stop a container. Podman answers once the container has exited. */
-export function stopRequest(id: string): PodmanRequest {
-  // Unless a query sets `timeout`, Podman waits for the container's own stop timeout. So the request must allow for the
-  // longest stop timeout that a container can have.
-  const timeoutMs = CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS;
-  return { what: `stop ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/stop`, timeoutMs };
 }
 
 /** Inspects a container and decodes the result. Returns null if the container is gone or damaged. */

@@ -18,7 +18,6 @@ import { asKilled, DeadContainers } from "../containers/dead_containers.ts";
 import { isNodeRemoved } from "../containers/device_nodes.ts";
 import { isFull, readDiskSpace } from "../disk/disk_space.ts";
 import {
-  engineError,
   ignoreRefusal,
   isHostnameRefusal,
   isHostNetworkRefusal,
@@ -37,7 +36,6 @@ import {
   inspectedRuns,
   inspectedSize,
   isBefore,
-  keepsRunning,
   lacksMemoryController,
   listed,
   listedVolumes,
@@ -49,7 +47,6 @@ import {
   inspectRequest,
   PodmanApi,
   readVersions,
-  stopRequest,
 } from "../api/podman_api.ts";
 import { PodmanAddresses } from "../network/podman_addresses.ts";
 import { PodmanNetworking } from "../network/podman_networking.ts";
@@ -67,18 +64,14 @@ import type {
   ContainerNetwork,
   ContainerSpec,
   EngineContainer,
+  StopOutcome,
+  StopWatch,
 } from "../port.ts";
 import type { LoanTerms, ReserveLoans } from "../disk/reserve_loans.ts";
 import type { DownloadSettings } from "../pull/resuming_pull.ts";
 import { type LogSettings, specGenerator } from "../containers/spec_generator.ts";
-import { FullDiskStops } from "../containers/full_disk_stops.ts";
+import { PodmanStops } from "../containers/podman_stops.ts";
 import { deleteVolume, keepVolume } from "../volumes/volume_keepers.ts";
-
-/**
- * How many times to try stopping a container that Podman keeps restarting. A try fails only if the container starts and
- * exits between two requests.
- */
-const STOP_TRIES_MAX = 10;
 
 /**
  * How long to retry a container's start while its port is taken, in ms. A stopped container's ports stay taken briefly,
@@ -138,7 +131,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly #pastRuns: PastRuns;
   readonly #loans: ReserveLoans | undefined;
   readonly #dead: DeadContainers;
-  readonly #fullDiskStops: FullDiskStops;
+  readonly #stops: PodmanStops;
   readonly #logSettings: LogSettings;
   readonly #hostsFolder: string | undefined;
   readonly #commands: PodmanEngineOptions["commands"];
@@ -163,7 +156,13 @@ export class PodmanEngine implements ContainerEngine {
     });
     this.secretStore = new PodmanSecrets(this.#api, () => this.#storage.trySync(), (step) => this.withRoom(step));
     this.#dead = new DeadContainers(this.#api, (step) => this.withRoom(step));
-    this.#fullDiskStops = new FullDiskStops(this.#api, systemClock, (step) => this.withRoom(step));
+    this.#stops = new PodmanStops({
+      api: this.#api,
+      clock: systemClock,
+      processors: navigator.hardwareConcurrency,
+      withRoom: (step) => this.withRoom(step),
+      wouldLend: async () => await options.loans?.wouldLend() ?? false,
+    });
     this.#health = new HealthChecks(this.#api, systemClock);
     this.#lateMounts = new LateMounts(this.#api);
     this.#pastRuns = new PastRuns(this.#api);
@@ -440,38 +439,12 @@ export class PodmanEngine implements ContainerEngine {
     await this.withRoom(() => this.#api.expect(request, [204]));
   }
 
-  async stop(id: string, kill = false): Promise<void> {
+  async stop(id: string, kill = false, watch: StopWatch = {}): Promise<StopOutcome> {
     using _ = await this.#commands?.duringStop(id);
     this.#pastRuns.beforeStop(id);
-    if (!await this.#loans?.wouldLend()) return await this.#stop(id, kill);
-    if (!kill) await this.#fullDiskStops.stop(id);
-    await this.withRoom(() => this.#stop(id, true));
-  }
-
-  async #stop(id: string, kill: boolean): Promise<void> {
-    const request = stopRequest(id);
-    const { what } = request;
-    for (let tries = 0; tries < STOP_TRIES_MAX; tries++) {
-      const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
-      const { status } = await this.#api.expect({ ...request, ...query }, [204, 304, 404]).catch(async (error) => {
-        // Podman also answers with an error if it has stopped the container and then fails to clean up. Ubuntu's
-        // AppArmor profiles cause that, because they keep Podman from ending its network helper.
-        const found = isOtherRefusal(error) ? await inspectContainer(this.#api, id, inspectedRuns) : null;
-        if (found?.State.Status !== "exited" && found?.State.Status !== "stopped") throw error;
-        return { status: 304 };
-      });
-      if (status === 404) return;
-      // Check that the container has really stopped, because Podman 4.3 can lose a stop request in two ways. It ignores
-      // the request while the container awaits its automatic restart, as a crashing container mostly does. And it
-      // forgets an accepted request if the container exits by itself at that moment and is restarted.
-      const runs = await inspectContainer(this.#api, id, inspectedRuns);
-      if (runs === null || !keepsRunning(runs)) return;
-      if (status === 204 && !runs.RestartCount) return;
-      // Podman has not stopped the container, so call `init` before trying again. `init` prepares the container's next
-      // run without starting it, and Podman obeys a stop request for a prepared container.
-      await this.#api.ask({ what, method: "POST", path: `${containerPath(id)}/init` });
-    }
-    throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: Podman keeps restarting it`);
+    if (!kill) return await this.#stops.stop(id, watch);
+    await this.#stops.kill(id);
+    return "stopped";
   }
 
   remove(id: string): Promise<void> {
@@ -479,6 +452,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async #remove(id: string): Promise<void> {
+    await this.#stops.requireStopped(id);
     await this.#lastWords?.save(id, this.#pastRuns.endingOf(id));
     // Remove the container even if Podman refuses to protect its volumes: the removal might free up a full disk.
     await this.#keepVolumes(id).catch(ignoreRefusal);

@@ -82,7 +82,8 @@ Deno.test("a stop that Podman answers with an error succeeds only if the contain
   inTempDir(async (folder) => {
     const path = `${folder}/podman.sock`;
     const State = { Status: "running", ExitCode: 0 };
-    const inspected = { RestartCount: 0, State, HostConfig: { RestartPolicy: { Name: "always" } } };
+    const HostConfig = { RestartPolicy: { Name: "always" } };
+    const inspected = { RestartCount: 0, State, Config: { StopTimeout: 0 }, HostConfig };
     const message = "kill network process: permission denied";
     await using _server = Deno.serve(
       { path, onListen() {} },

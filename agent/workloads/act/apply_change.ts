@@ -20,8 +20,10 @@ import {
   outcomeOf,
   runForSlot,
   StepFailure,
+  stopOne,
   succeeds,
 } from "./apply_steps.ts";
+import { isComplete } from "./container_stops.ts";
 import { areProven, type StartupCheckOptions } from "./startup_check.ts";
 
 /**
@@ -119,9 +121,13 @@ async function switchWorkload(
     change.outgoing.every((one) => isRemoved(one) || one.removal === "last");
   const undone = outlivesLoop ? options.cancelled : AbortSignal.any([options.cancelled, options.signal]);
   const created = new Map<Incoming, string>();
+  for (const slot of change.incoming) if (slot.started !== undefined) created.set(slot, slot.started.id);
   let outcome: Applied = { kind: "closed" };
   try {
-    if (await tryOut(change, isRemoved, created, undone, options)) outcome = { kind: "done" };
+    const stopped = await stopOutgoing(change, undone, options);
+    // The record of the switch stays, so that the next agent process goes on with it.
+    if (stopped.isHandedOver) return outcome;
+    if (isComplete(stopped) && await tryOut(change, isRemoved, created, undone, options)) outcome = { kind: "done" };
     else if (!undone.aborted) return outcome;
   } catch (error) {
     if (!(error instanceof StepFailure)) throw error;
@@ -146,12 +152,10 @@ async function switchWorkload(
     return outcome;
   }
   await options.abandon(outcome);
-  // The new containers are stopped in parallel, because an agent that is shutting down has limited time. Failures are
-  // ignored, because Podman 3 fails to stop a container that never ran.
-  await settleAll([...created.values()].map(async (id) => {
-    await succeeds(() => callEngine("stop", () => options.engine.stop(id)));
-    options.onProgress();
-  }));
+  const ids = new Set(created.values());
+  const successors = ids.size === 0 ? [] : (await listOwn(options)).filter(({ id }) => ids.has(id));
+  // Failures are ignored, because `settle` stops whatever still runs.
+  if (!isComplete(await options.stopContainers(successors.map((container) => ({ container }))))) return outcome;
   const isDown = !await settle(change, options);
   return isDown && outcome.kind === "rolled-back" ? { ...outcome, isDown } : outcome;
 }
@@ -183,8 +187,22 @@ async function settle({ slots }: ChangePlan, options: ChangeOptions): Promise<bo
 }
 
 /**
- * Stops the old containers, creates the new ones, and checks that they stay up. All old containers stop before a new
- * one starts, so that ports and volumes can move between them.
+ * Stops the old containers. They all stop before a new one starts, so that ports and volumes can move between them. Even
+ * an exited container needs a stop, because its restart policy could start it again.
+ *
+ * @throws {StepFailure} if a container that was at work cannot be stopped
+ */
+async function stopOutgoing({ outgoing }: ChangePlan, undone: AbortSignal, { stopContainers }: ApplyOptions) {
+  const stopped = await stopContainers(outgoing, () => undone.aborted);
+  for (const [{ container, key }, error] of stopped.failures) {
+    const fail = () => runForSlot(key, () => callEngine("stop", () => Promise.reject(error)));
+    await (container.phase === "running" || container.state === "stopping" ? fail() : succeeds(fail));
+  }
+  return stopped;
+}
+
+/**
+ * Replaces the stopped containers with new ones, and checks that those stay up.
  *
  * @param created Receives the IDs of the new containers
  * @returns false if an abort signal interrupted the work
@@ -197,8 +215,6 @@ async function tryOut(
   options: ChangeOptions,
 ): Promise<boolean> {
   const { hasTrial, incoming, outgoing } = change;
-  for (const slot of incoming) if (slot.started !== undefined) created.set(slot, slot.started.id);
-  await settleAll(outgoing.map(({ container, key }) => runForSlot(key, () => stop(container, options))));
   for (const { container, key } of outgoing.filter(isRemoved)) {
     if (undone.aborted) return false;
     await runForSlot(key, () => removeStopped(container, options));
@@ -216,13 +232,6 @@ async function tryOut(
   return await areProven(change, created, undone, options);
 }
 
-/** Stops a container. Even an exited container needs this, because its restart policy could start it again. */
-async function stop({ id, phase }: EngineContainer, { engine, onProgress }: ApplyOptions): Promise<void> {
-  const stopContainer = () => callEngine("stop", () => engine.stop(id));
-  await (phase === "running" ? stopContainer() : succeeds(stopContainer));
-  onProgress();
-}
-
 /**
  * Removes a stopped container. If that fails, stops the container again and retries.
  *
@@ -233,13 +242,7 @@ export async function removeStopped(container: EngineContainer, options: ApplyOp
   for (let tries = 1; tries < REMOVE_TRIES_MAX; tries++) {
     options.onProgress();
     if (await succeeds(removeContainer)) return;
-    await stop(container, options);
+    await succeeds(() => callEngine("stop", () => stopOne({ container }, options)));
   }
   await removeContainer();
-}
-
-/** Like `Promise.all`, but waits for every call to end before it throws. */
-async function settleAll(calls: readonly Promise<unknown>[]): Promise<void> {
-  await Promise.allSettled(calls);
-  await Promise.all(calls);
 }

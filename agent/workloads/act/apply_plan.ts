@@ -13,9 +13,10 @@ import type { PodmanOutage } from "../observe/podman_outage.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
 import { isRemoved } from "../plan/plan_containers.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
-import type { SlotPlan } from "../plan/plan_slots.ts";
+import { onlyRemoves, type SlotPlan } from "../plan/plan_slots.ts";
 import type { ChangeOptions } from "./apply_change.ts";
-import { type Applied, type ApplyOptions, applySteps, fetchImages, outcomeOf } from "./apply_steps.ts";
+import { type Applied, type ApplyOptions, applySteps, callEngine, fetchImages, outcomeOf } from "./apply_steps.ts";
+import { isComplete } from "./container_stops.ts";
 import type { DeploymentChanges } from "./deployment_changes.ts";
 import type { SlotAttempts } from "./slot_attempts.ts";
 
@@ -67,25 +68,62 @@ interface UpkeepOutcome {
 async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<UpkeepOutcome | "stale"> {
   const { changes, clock, onApplied, restarts, upkeepAttempts } = options;
   const mustWait = (slot: SlotPlan) => restarts.isBackingOff(slot) || changes.awaitsPort(slot);
+  const isBackingOff = (slot: SlotPlan) => upkeepAttempts.isBackingOff(slot, clock.monotonicMs());
   const due = plan.upkeep.filter((slot) => slot.steps.length > 0 && !mustWait(slot));
   /** For each new deployment's ID, whether all its images are on the device. Its containers wait until they are. */
   const hasImages = new Map<string, boolean>();
   const touched = new Set<string>();
   let hasChanged = false;
+  const handled = new Set<SlotPlan>();
   for (const slot of due) {
+    if (handled.has(slot)) continue;
     if (isStale(plan, options)) return "stale";
     const { deploymentId } = slot.owner;
     const isNew = plan.deployments.get(deploymentId)?.isNew;
     if (isNew && !hasImages.has(deploymentId)) hasImages.set(deploymentId, await fetchAll(deploymentId, plan, options));
-    if (hasImages.get(deploymentId) === false || upkeepAttempts.isBackingOff(slot, clock.monotonicMs())) continue;
+    if (hasImages.get(deploymentId) === false || isBackingOff(slot)) continue;
+    const leavesToo = (other: SlotPlan) =>
+      other.owner.deploymentId === deploymentId && onlyRemoves(other) && !isBackingOff(other);
     const steps = isNew ? slot.steps.filter(({ kind }) => kind !== "pull") : slot.steps;
-    const applied = await applySteps({ ...slot, steps }, options);
-    onApplied(applied);
-    remember(slot, applied, options);
-    if (applied.kind !== "waiting") touched.add(deploymentId);
-    hasChanged ||= applied.kind === "done";
+    const together = onlyRemoves(slot) ? due.filter(leavesToo) : [slot];
+    for (const one of together) handled.add(one);
+    const results = onlyRemoves(slot)
+      ? await applyRemovals(together, options)
+      : new Map([[slot, await applySteps({ ...slot, steps }, options)]]);
+    for (const [one, applied] of results) {
+      onApplied(applied);
+      remember(one, applied, options);
+      if (applied.kind !== "waiting") touched.add(deploymentId);
+      hasChanged ||= applied.kind === "done";
+    }
   }
   return { hasChanged, touched };
+}
+
+/**
+ * Executes the plans of one deployment that only stop and remove containers. It first stops them all, in order. If a
+ * removed deployment comes back meanwhile, the containers that have not had their signal keep running.
+ */
+async function applyRemovals(slots: readonly SlotPlan[], options: PlanOptions): Promise<Map<SlotPlan, Applied>> {
+  const { desiredState, gate, stopContainers } = options;
+  const removed = slots.map(({ owner }) => owner.deploymentId).filter((id) => isRemoved(desiredState(), id));
+  const isCancelled = () => removed.some((id) => desiredState().entries.has(id));
+  const stops = slots.flatMap(({ steps }) => steps.filter((step) => step.kind === "stop"));
+  const stopped = await gate.run(() => stopContainers(stops, isCancelled));
+  const results = new Map<SlotPlan, Applied>();
+  if (!stopped.admitted) return results;
+  const { failures } = stopped.value;
+  for (const slot of slots) {
+    const failed = slot.steps.filter((step) => step.kind === "stop").find((step) => failures.has(step));
+    const steps = slot.steps.filter(({ kind }) => kind !== "stop");
+    const applied = await outcomeOf(async () => {
+      if (failed !== undefined) await callEngine("stop", () => Promise.reject(failures.get(failed)));
+      if (!isComplete(stopped.value) || isCancelled()) return { kind: "closed" };
+      return await applySteps({ ...slot, steps }, options);
+    });
+    results.set(slot, applied);
+  }
+  return results;
 }
 
 /**

@@ -21,6 +21,7 @@ import type { Problem } from "../plan/plan_containers.ts";
 import type { SlotPlan, Step } from "../plan/plan_slots.ts";
 import { awaitedChecks } from "../plan/start_order.ts";
 import { checkoutRequests } from "./check_out.ts";
+import { isComplete, type StopContainers, type StopTarget } from "./container_stops.ts";
 import type { DeliveredSecrets } from "./delivered_secrets.ts";
 import { canRepair } from "./repair_check.ts";
 
@@ -44,6 +45,7 @@ export interface ApplyOptions {
   readonly identities: Pick<ContainerIdentities, "create" | "isMisplaced" | "start">;
   readonly puller: ImagePuller;
   readonly secrets: Pick<DeliveredSecrets, "provide">;
+  readonly stopContainers: StopContainers;
   readonly survey: Pick<ContainerSurvey, "recordCreation" | "recordRefusedRemoval" | "volumesOf">;
   /**
    * The plans of all containers. The repair of a damaged image must check every container that shares the damaged
@@ -83,6 +85,9 @@ export function applySteps(slot: SlotPlan, options: ApplyOptions): Promise<Appli
       onProgress();
       if (step.kind === "pull") {
         if (!await fetchImage(slot, step, options)) return { kind: "waiting" };
+      } else if (step.kind === "stop") {
+        const stop = await gate.run(() => callEngine("stop", () => stopOne(step, options)));
+        if (!stop.admitted || !stop.value) return { kind: "closed" };
       } else if (!(await gate.run(() => mutate(slot, step, created, options))).admitted) return { kind: "closed" };
     }
     puller.forget(slot.key);
@@ -189,7 +194,7 @@ interface Created {
 
 async function mutate(
   slot: SlotPlan,
-  step: Exclude<Step, { kind: "pull" }>,
+  step: Exclude<Step, { kind: "pull" | "stop" }>,
   created: Created,
   options: ApplyOptions,
 ): Promise<void> {
@@ -202,14 +207,27 @@ async function mutate(
       return await callEngine("rename", () => engine.rename(step.id, step.name));
     case "start":
       return await startContainer(slot, requirePlanned(step.id ?? created.id), options);
-    case "stop":
-      return await callEngine("stop", () => engine.stop(step.id));
     case "remove":
       return await callEngine("remove", () => engine.remove(step.id)).catch((error) => {
         if (error instanceof StepFailure) survey.recordRefusedRemoval(step.id);
         throw error;
       });
   }
+}
+
+/**
+ * Stops one container.
+ *
+ * @returns false if the agent is exiting, and has left the stop to its successor
+ * @throws {FleetError} if the engine fails
+ */
+export async function stopOne(
+  target: StopTarget,
+  { stopContainers }: Pick<ApplyOptions, "stopContainers">,
+): Promise<boolean> {
+  const stopped = await stopContainers([target]);
+  if (stopped.failures.has(target)) throw stopped.failures.get(target);
+  return isComplete(stopped);
 }
 
 /**

@@ -4,13 +4,16 @@
  *
  * @module
  */
+import { CONTAINER_STOP_SHORT_S } from "../../../contracts/core/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ExposedBinds } from "../../podman/volumes/exposed_binds.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
+import { withProgress } from "../../podman/with_progress.ts";
 import type { Blockers } from "../../reporting/heartbeat.ts";
 import type { Applied } from "../act/apply_steps.ts";
 import { Cleanup } from "../act/cleanup.ts";
+import { ContainerStops } from "../act/container_stops.ts";
 import { DeliveredSecrets, type ReadDelivered } from "../act/delivered_secrets.ts";
 import { DeploymentChanges } from "../act/deployment_changes.ts";
 import { stopAnnouncer } from "../act/planned_stops.ts";
@@ -119,6 +122,13 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   const prefetch = new Prefetch(engine.imageStore, puller, clock);
   const fetching = { secrets, pullReports, images, puller, prefetch };
 
+  const stops = new ContainerStops({
+    ...options,
+    // An unexpected error of the write reaches the loop through its next one.
+    onSignalled: (timeoutS) => void (timeoutS > CONTAINER_STOP_SHORT_S && save().catch(() => {})),
+  });
+  const stopContainers: typeof stops.stopInOrder = (targets, isCancelled) =>
+    withProgress(clock, options.onProgress, () => stops.stopInOrder(targets, isCancelled));
   const upkeepAttempts = new SlotAttempts(backoff);
   const comebacks = new Comebacks(clock);
   const announceStop = stopAnnouncer({
@@ -133,15 +143,15 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
     cleanup.note(applied);
     if (applied.kind === "unreachable") outage.recordFailure(applied.error);
   };
-  const acting = { upkeepAttempts, changes, cleanup, onApplied };
+  const acting = { upkeepAttempts, changes, cleanup, onApplied, stops, stopContainers };
 
   const requestedRestarts = new RequestedRestarts({ ...options, announceStop, changes, downtimes });
   const remedies = {
     requestedRestarts,
     fullLayers: new FullLayers({ changes, images, restarter: requestedRestarts }),
-    crashLoops: new CrashLoops({ ...options, identities }, restarts),
-    lateDns: new LateDns({ ...options, announceStop, changes, identities }),
-    misplaced: new MisplacedContainers({ ...options, announceStop, identities }),
+    crashLoops: new CrashLoops({ ...options, identities, stopContainers }, restarts),
+    lateDns: new LateDns({ ...options, announceStop, changes, identities, stopContainers }),
+    misplaced: new MisplacedContainers({ ...options, announceStop, identities, stopContainers }),
     upkeepSources: new MissingSources(upkeepAttempts),
     changeSources: new MissingSources(changes.attempts),
     outdated: new OutdatedContainers(clock, upkeepAttempts, requestedRestarts, options.log),

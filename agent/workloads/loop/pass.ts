@@ -58,6 +58,7 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   const trials = new Map(changes.trials);
   const containers = await listContainers(parts, signal);
   if (containers === null) return null;
+  parts.stops.observe(containers);
   // An interrupted import may have left volumes without their data and their checkouts' records.
   await parts.transfers.recover();
   await parts.engine.checkouts.load([...changes.records.values()].flatMap(namedVolumesOf));

@@ -24,7 +24,7 @@ storyTest("a container that is stuck in stopping is replaced by a change", async
 storyTest("a container that is stuck in stopping is removed with its deployment", async (world) => {
   world.engine.alter(idOf(world, "ui"), STOPPING);
   world.desire([]);
-  await world.until("the removal", () => world.engine.all.length === 0, 10_000);
+  await world.until("the removal", () => world.engine.all.length === 0, 11_000);
 });
 
 storyTest("a dead container that Podman cannot start again is recreated within a minute", async (world) => {

@@ -78,10 +78,8 @@ export class WorkloadLoop {
     signal.addEventListener("abort", () => this.#noteStop(), { once: true });
     await Promise.all([puller.run(signal), this.#runPasses(signal)]);
     await Promise.all([...changes.trials.values()].map(({ ended }) => ended));
-    const hadRestarts = this.#keptRestarts.length > 0;
     this.#keptRestarts = restarts.kept;
-    if (hadRestarts || this.#keptRestarts.length > 0) await this.#save();
-    await this.#saved;
+    await this.#save();
   }
 
   async #runPasses(signal: AbortSignal): Promise<void> {
@@ -147,7 +145,8 @@ export class WorkloadLoop {
    * finishes its current container operation.
    */
   #noteStop(): void {
-    const { changes, clock, interrupted } = this.#parts;
+    const { changes, clock, interrupted, stops } = this.#parts;
+    stops.noteExit();
     // A device without containers does not need to record when the agent stopped. Check the agent's deployment records
     // rather than Podman's last container list, which could predate a deployment's first containers.
     if (changes.records.size === 0) return;
@@ -165,6 +164,7 @@ export class WorkloadLoop {
     identities.restore(kept);
     survey.restore(kept.endedJobs ?? []);
     interrupted.restore(kept);
+    this.#parts.stops.restore(kept);
   }
 
   /**
@@ -199,6 +199,7 @@ export class WorkloadLoop {
       ...changes.kept,
       ...downtimes.kept,
       ...interrupted.kept,
+      ...this.#parts.stops.kept,
       ...unfitImages.length > 0 && { unfitImages },
       ...refusedImages.length > 0 && { refusedImages },
       ...volumes.length > 0 && { volumes },

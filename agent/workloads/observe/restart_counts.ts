@@ -46,7 +46,7 @@ const SHORT_RUN_S = 2 * ROUTINE_RUN_MIN_S;
 
 /** The pause that a crashing or unhealthy container gets before its next start or restart. */
 export interface ContainerBackoff {
-  readonly id: string;
+  readonly container: EngineContainer;
   /** True for a crash loop; false if the container runs but fails its health check. */
   readonly isLooping: boolean;
   readonly backoffMs: number;
@@ -276,7 +276,8 @@ export class RestartCounts {
     const watched = this.#watchedOf(slot);
     if (watched === undefined) return undefined;
     const nowMs = this.#clock.monotonicMs();
-    const { isLooping, observation: { container: { health, id, phase, startedAtS } } } = watched;
+    const { isLooping, observation: { container } } = watched;
+    const { health, phase, startedAtS } = container;
     const isSick = slot.wanted?.healthCheck?.restart === true && phase === "running" && health === "unhealthy";
     const isDue = trustsHealth && isSick && watched.notBeforeMs <= nowMs;
     if (!isLooping && !isDue) return undefined;
@@ -288,7 +289,7 @@ export class RestartCounts {
     const backoffMs = doubledMs(earlierBackoffs, { minMs: BACKOFF_MIN_MS, maxMs });
     watched.notBeforeMs = nowMs + backoffMs;
     watched.isLooping = false;
-    return { id, isLooping, backoffMs };
+    return { container, isLooping, backoffMs };
   }
 
   /** The longest that the agent may wait before it starts a container that has exited, in ms. */

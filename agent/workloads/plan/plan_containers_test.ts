@@ -31,7 +31,7 @@ function shown(step: Step): string {
     case "rename":
       return `rename ${step.id} ${step.name}`;
     default:
-      return `${step.kind} ${step.id ?? "new"}`;
+      return `${step.kind} ${step.kind === "stop" ? step.container.id : step.id ?? "new"}`;
   }
 }
 
@@ -263,9 +263,15 @@ Deno.test("planContainers() starts a stopped container according to its restart 
   for (const change of [ended(0, 200), ended(1, 200), ended(0, 0)]) assertEquals(starts("no", change), false);
   // One that was made and never started is started once, whatever its policy.
   assertEquals(starts("no", { phase: "created", startedAtS: 0 }), true);
-  for (const state of ["paused", "stopping", "removing"]) {
+  for (const state of ["paused", "removing"]) {
     assertEquals(starts("always", { phase: "other", state }), false);
   }
+});
+
+Deno.test("planContainers() sees the stop of a stopping container through, and starts nothing yet", () => {
+  const desired = desiredStateOf([entryOf(1, [containerOf("app")])]);
+  const planned = steps(desired, { ...RUNNING, phase: "other", state: "stopping" });
+  assertEquals(planned.map((step) => step.split(": ").at(-1)), [`stop ${RUNNING.id}`]);
 });
 
 Deno.test("planContainers() waits for a container that is busy or paused", () => {

@@ -45,7 +45,7 @@ export type Step =
   | { readonly kind: "rename"; readonly id: string; readonly name: string }
   /** Starts a container. A null `id` means the container that an earlier step has created. */
   | { readonly kind: "start"; readonly id: string | null }
-  | { readonly kind: "stop"; readonly id: string }
+  | { readonly kind: "stop"; readonly container: EngineContainer }
   | { readonly kind: "remove"; readonly id: string };
 
 /** The state of a container before the planned steps run. */
@@ -164,7 +164,7 @@ export function imageIdOf({ imageIds = {} }: Workload, { name }: WorkloadContain
 
 /**
  * Whether a container cannot be stopped right now, because it is paused or Podman is busy with it. The state `stopping`
- * is an exception: if Podman was killed during a stop, only another stop gets the container out of that state.
+ * is an exception: a stop then waits for the one that is under way, and kills the container if Podman does not.
  */
 export function isUnstoppable({ phase, state }: EngineContainer): boolean {
   return phase === "other" && state !== "stopping";
@@ -174,7 +174,7 @@ function removalSteps({ container }: Own): Step[] {
   const { id, phase } = container;
   if (isUnstoppable(container)) return [];
   const isDown = phase === "created" || phase === "exited";
-  return isDown ? [{ kind: "remove", id }] : [{ kind: "stop", id }, { kind: "remove", id }];
+  return isDown ? [{ kind: "remove", id }] : [{ kind: "stop", container }, { kind: "remove", id }];
 }
 
 export function onlyRemoves({ steps }: SlotPlan): boolean {
@@ -264,7 +264,8 @@ function planPresent(slot: Slot, record: DeploymentRecord, own: Own): SlotPlan {
 
 function planRunning(slot: Slot, { switching }: DeploymentRecord, own: Own): SlotPlan {
   const { container } = own;
-  const steps: Step[] = [];
+  // Podman forgets a stop's deadline if its service restarts, so the agent sees every stop through.
+  const steps: Step[] = container.state === "stopping" ? [{ kind: "stop", container }] : [];
   const wasStopped = container.phase === "exited" && switching?.stopped.includes(runOf(container));
   if (wasStopped || shouldStart(container, slot.wanted)) steps.push({ kind: "start", id: container.id });
   if (!isNamed(own)) steps.push({ kind: "rename", id: container.id, name: podmanName(own.owner) });
@@ -307,7 +308,7 @@ function repairSteps(own: Own, wanted: WorkloadContainer, check: { repairs?: str
   const { id } = container;
   const meanwhile = shouldStart(container, wanted) ? id : null;
   const pull: Step = { kind: "pull", image: wanted.image, policy, meanwhile, ...check };
-  return [pull, { kind: "stop", id }, { kind: "remove", id }];
+  return [pull, { kind: "stop", container }, { kind: "remove", id }];
 }
 
 export function pullOf({ image, pullPolicy }: WorkloadContainer): Step {

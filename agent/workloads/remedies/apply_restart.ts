@@ -10,13 +10,13 @@ import { RESTART_SCHEMA, type RestartAnswer } from "../../../contracts/history/r
 import { rehearse, removeStopped } from "../act/apply_change.ts";
 import {
   type ApplyOptions,
-  callEngine,
   createContainer,
   isDiskFull,
   isExpectedFailure,
   largeLayerBytes,
   startContainer,
 } from "../act/apply_steps.ts";
+import { isComplete, type Stopped } from "../act/container_stops.ts";
 import type { AnnounceStop } from "../act/planned_stops.ts";
 import { podmanName } from "../container_labels.ts";
 import { refusal, type Restarted, type RestartPlan } from "../plan/plan_restart.ts";
@@ -59,8 +59,15 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
   if (obstacle !== undefined) return { answer: refusal("Failed", `${obstacle}; no container was touched`), started };
 
   await options.announceStop({ kind: "restart", restart: plan });
-  // The containers are stopped in parallel, so that the restart finishes in time even if the agent is shutting down.
-  await Promise.all(containers.map((one) => attempt(one, () => (recreates ? discard : stopForRestart)(one, options))));
+  const stopped = await stopForRestart(containers, options);
+  for (const [one, error] of stopped.failures) await attempt(one, () => Promise.reject(error));
+  if (!isComplete(stopped)) {
+    const [cause = "its agent is stopping"] = problems.values();
+    return { answer: refusal("Failed", `${cause}; the containers that have stopped will start again`), started };
+  }
+  for (const one of recreates ? containersWithoutProblem() : []) {
+    await attempt(one, () => removeStopped(one.container, options));
+  }
   for (const one of containersWithoutProblem()) {
     await attempt(one, async () => {
       const id = recreates ? await createContainer(one.slot, podmanName(one.slot.owner), options) : one.container.id;
@@ -96,13 +103,10 @@ async function freesSpace({ containers }: RestartPlan, { engine }: ApplyOptions)
   return false;
 }
 
-export async function stopForRestart({ container, isKilled }: Restarted, { engine }: ApplyOptions): Promise<void> {
-  const { id, phase, state } = container;
-  if (state === "paused") await engine.unpause(id);
-  if (phase !== "created") await engine.stop(id, isKilled);
-}
-
-async function discard(one: Restarted, options: ApplyOptions): Promise<void> {
-  await callEngine("stop", () => stopForRestart(one, options));
-  await removeStopped(one.container, options);
+export function stopForRestart(
+  containers: readonly Restarted[],
+  { stopContainers }: ApplyOptions,
+  isCancelled?: () => boolean,
+): Promise<Stopped<Restarted>> {
+  return stopContainers(containers.filter(({ container }) => container.phase !== "created"), isCancelled);
 }

@@ -14,13 +14,16 @@ import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
+import { stopOne } from "../act/apply_steps.ts";
+import type { StopContainers } from "../act/container_stops.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { ContainerIdentities } from "../observe/container_identities.ts";
 import type { ContainerBackoff, RestartCounts } from "../observe/restart_counts.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 
 interface CrashLoopsOptions {
-  readonly engine: Pick<ContainerEngine, "isDiskFull" | "stop">;
+  readonly engine: Pick<ContainerEngine, "isDiskFull">;
+  readonly stopContainers: StopContainers;
   readonly identities: Pick<ContainerIdentities, "start">;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly gate: MutationGate;
@@ -66,14 +69,15 @@ export class CrashLoops {
     return this.#options.clock.monotonicMs() - this.#roomSinceMs > (check.intervalS + check.timeoutS) * 1_000;
   }
 
-  async #backOff(slot: SlotPlan, { backoffMs, id, isLooping }: ContainerBackoff): Promise<boolean> {
-    const { engine, gate, identities, log, onProgress } = this.#options;
+  async #backOff(slot: SlotPlan, { backoffMs, container: found, isLooping }: ContainerBackoff): Promise<boolean> {
+    const { gate, identities, log, onProgress } = this.#options;
     const { key, owner: { container, deployment }, wanted } = slot;
     onProgress();
     try {
       const { admitted } = await gate.run(async () => {
-        await engine.stop(id, wanted?.restartPolicy === "on-failure" || wanted?.restartPolicy === "no");
-        if (!isLooping) await identities.start(slot, id);
+        const isKilled = wanted?.restartPolicy === "on-failure" || wanted?.restartPolicy === "no";
+        const hasStopped = await stopOne({ container: found, isKilled }, this.#options);
+        if (hasStopped && !isLooping) await identities.start(slot, found.id);
       });
       const message = isLooping ? "container keeps crashing, backing off" : "unhealthy container restarted";
       if (admitted) log.state(`restarts ${key}`, message, { deployment, container, backoffMs }, "warn");

@@ -17,6 +17,7 @@ import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine, EngineContainer } from "../../podman/port.ts";
 import type { Blockers } from "../../reporting/heartbeat.ts";
+import { isComplete, type StopContainers } from "../act/container_stops.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import type { AnnounceStop } from "../act/planned_stops.ts";
 import { ownershipOf } from "../container_labels.ts";
@@ -38,7 +39,8 @@ const REPORTED_FAILURES_MIN = 2;
 
 interface LateDnsOptions {
   readonly deviceId: string;
-  readonly engine: Pick<ContainerEngine, "isDiskFull" | "networking" | "stop">;
+  readonly engine: Pick<ContainerEngine, "isDiskFull" | "networking">;
+  readonly stopContainers: StopContainers;
   readonly blockers: Pick<Blockers, "set">;
   readonly gate: MutationGate;
   readonly announceStop: AnnounceStop;
@@ -204,14 +206,14 @@ export class LateDns {
    * agent's reconcile loop to start.
    */
   async #restart(late: readonly Serving[]): Promise<void> {
-    const { announceStop, engine, identities, log, onProgress } = this.#options;
+    const { announceStop, identities, log, onProgress, stopContainers } = this.#options;
     const containers = late.map(({ container }) => container.name).join(" ");
     log.info("restarting containers that started before the device had a name server", { containers });
     for (const one of late) {
       this.#restarted.add(one.container.id);
       await announceStop({ kind: "late-dns", ...one });
     }
-    await Promise.allSettled(late.map(({ container }) => engine.stop(container.id).finally(onProgress)));
+    if (!isComplete(await stopContainers(late))) return;
     for (const one of late.filter(({ wanted }) => !wanted.dependsOn?.length)) {
       onProgress();
       await identities.start(one, one.container.id).catch(() => {});

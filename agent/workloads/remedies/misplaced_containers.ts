@@ -7,12 +7,12 @@
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { EngineContainer } from "../../podman/port.ts";
-import type { ApplyOptions } from "../act/apply_steps.ts";
+import { type ApplyOptions, stopOne } from "../act/apply_steps.ts";
 import type { AnnounceStop } from "../act/planned_stops.ts";
 import { sharesNetwork } from "../plan/plan_addresses.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 
-interface MisplacedOptions extends Pick<ApplyOptions, "engine" | "gate" | "identities"> {
+interface MisplacedOptions extends Pick<ApplyOptions, "gate" | "identities" | "stopContainers"> {
   readonly announceStop: AnnounceStop;
   readonly log: Logger;
 }
@@ -43,14 +43,14 @@ export class MisplacedContainers {
   }
 
   async #restart(slot: SlotPlan, misplaced: EngineContainer): Promise<void> {
-    const { announceStop, engine, identities, log } = this.#options;
+    const { announceStop, identities, log } = this.#options;
     const { container, deployment } = slot.owner;
     log.info("restarting a container to give it back its address", { deployment, container });
     this.#restarted.add(misplaced.id);
     await announceStop({ kind: "misplaced", owner: slot.owner, container: misplaced });
     try {
-      await engine.stop(misplaced.id, slot.wanted?.restartPolicy === "on-failure");
-      await identities.start(slot, misplaced.id);
+      const target = { container: misplaced, isKilled: slot.wanted?.restartPolicy === "on-failure" };
+      if (await stopOne(target, this.#options)) await identities.start(slot, misplaced.id);
     } catch (error) {
       if (!isFleetError(error)) throw error;
       log.warn("cannot restart a container", { deployment, container, error: errorText(error) });

@@ -7,6 +7,7 @@ import { errorText } from "../../../contracts/core/errors.ts";
 import type { VolumeTransfers } from "../../podman/transfer_port.ts";
 import { rehearse, removeStopped } from "../act/apply_change.ts";
 import { isExpectedFailure, startContainer } from "../act/apply_steps.ts";
+import { isComplete } from "../act/container_stops.ts";
 import type { Restarted } from "../plan/plan_restart.ts";
 import { type RestartOptions, stopForRestart } from "../remedies/apply_restart.ts";
 import { type TransferPlan, TransferRefusal } from "./plan_transfer.ts";
@@ -15,6 +16,7 @@ import { type TransferPlan, TransferRefusal } from "./plan_transfer.ts";
  * Runs `step` while no container uses the plan's volumes. Then starts the containers that wait for no other. The upkeep
  * of the next pass starts the rest in order, and creates the removed ones.
  *
+ * @returns the containers that were killed, because they had not exited within their stop timeout
  * @throws without having run `step`, if a container cannot be stopped or could not be created again
  */
 export async function whileStopped(
@@ -22,9 +24,9 @@ export async function whileStopped(
   plan: TransferPlan,
   options: RestartOptions,
   step: () => Promise<void>,
-): Promise<void> {
+): Promise<readonly Restarted[]> {
   const { record, removed, stopped, volumes } = plan;
-  if (record === undefined) return await step();
+  if (record === undefined) return await step().then(() => []);
   for (const one of removed) await forContainer(one, "recreated", () => rehearse(one.slot, options));
   const restart = { deploymentId: record.deploymentId, containers: stopped, recreates: false };
   const isRecorded = await options.announceStop({ kind: kind === "swap" ? "swap" : "restart", restart });
@@ -32,13 +34,14 @@ export async function whileStopped(
   if (!isRecorded) throw new TransferRefusal("Failed", "the agent cannot save its state; its disk may be full");
   const gone = new Set<Restarted>();
   try {
-    await stopAll(stopped, options);
+    const killed = await stopAll(stopped, options);
     await requireUnused(options.engine.transfers, volumes, []);
     for (const one of removed) {
       await forContainer(one, "removed", () => removeStopped(one.container, options));
       gone.add(one);
     }
     await step();
+    return killed;
   } finally {
     for (const one of stopped.filter((one) => !one.waits && !gone.has(one))) await tryToStart(one, options);
   }
@@ -56,10 +59,12 @@ export async function requireUnused(
   throw new TransferRefusal("Busy", `the container ${other.name} is running with one of the volumes`);
 }
 
-/** Waits for every stop, also after one has failed. A start must not overtake a stop that is still under way. */
-async function stopAll(containers: readonly Restarted[], options: RestartOptions): Promise<void> {
-  const stops = containers.map((one) => forContainer(one, "stopped", () => stopForRestart(one, options)));
-  for (const result of await Promise.allSettled(stops)) if (result.status === "rejected") throw result.reason;
+/** @returns the containers that were killed at their timeout */
+async function stopAll(containers: readonly Restarted[], options: RestartOptions): Promise<readonly Restarted[]> {
+  const stopped = await stopForRestart(containers, options);
+  for (const [one, error] of stopped.failures) await forContainer(one, "stopped", () => Promise.reject(error));
+  if (!isComplete(stopped)) throw new TransferRefusal("Busy", "its agent is stopping");
+  return stopped.killed;
 }
 
 async function forContainer({ name }: Restarted, done: string, step: () => Promise<void>): Promise<void> {
