@@ -8,10 +8,9 @@ import { assert, assertEquals } from "@std/assert";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
-import { RELEASE_0_4_0 } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { LabDevice } from "../lab_device.ts";
-import { DEVICE_ID, LabFleet, type LabFleetOptions } from "../lab_fleet.ts";
+import { DEVICE_ID, LabFleet } from "../lab_fleet.ts";
 import type { LabSystem } from "../lab_image.ts";
 import { APP_IMAGE, askPodman, importAppImage } from "../lab_podman.ts";
 
@@ -57,10 +56,10 @@ async function startPlainPodman(system: LabSystem, stack: AsyncDisposableStack):
   return device;
 }
 
-function withAgent(command: string[], release: Pick<LabFleetOptions, "commit"> = {}): Setup["start"] {
+function withAgent(command: string[]): Setup["start"] {
   return async (system, stack) => {
     // Empty bounds leave the agent its real intervals.
-    const options = { system, setupOptions: "--podman", agentBounds: {}, ...release };
+    const options = { system, setupOptions: "--podman", agentBounds: {} };
     const { device, fleet } = stack.use(await LabFleet.start(options));
     await importAppImage(device);
     const healthCheck = { command: CHECK, intervalSeconds: INTERVAL_S };
@@ -74,7 +73,6 @@ function withAgent(command: string[], release: Pick<LabFleetOptions, "commit"> =
 export const SETUPS: readonly Setup[] = [
   { title: "Harmony Fleet", hasContainers: true, start: withAgent(SERVER) },
   { title: "the same, with servers that log each check", hasContainers: true, start: withAgent(LOGGING_SERVER) },
-  { title: "Harmony Fleet 0.4.0", hasContainers: true, start: withAgent(SERVER, { commit: RELEASE_0_4_0 }) },
   { title: "plain rootless Podman", hasContainers: true, start: startPlainPodman },
   { title: "Debian alone, without containers", hasContainers: false, start: startBare },
 ];

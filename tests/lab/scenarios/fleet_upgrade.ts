@@ -13,7 +13,7 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { RELEASE_0_1_0, RELEASE_0_4_0 } from "../../compatibility/kept_releases.ts";
+import { PREVIOUS_RELEASE, RELEASE_0_1_0 } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
@@ -37,8 +37,8 @@ interface EarlierFleet {
 
 const EARLIER_FLEETS: readonly EarlierFleet[] = [
   { name: "password", login: "password", commit: RELEASE_0_1_0 },
-  { name: "zitadel", login: "zitadel", commit: RELEASE_0_1_0 },
-  { name: "latest", login: "token", commit: RELEASE_0_4_0, goesBack: true },
+  { name: "zitadel", login: "zitadel", commit: PREVIOUS_RELEASE },
+  { name: "latest", login: "token", commit: PREVIOUS_RELEASE, goesBack: true },
 ];
 
 const HOST = "nats.example.com";
@@ -132,7 +132,7 @@ async function installEarlier(site: Site, login: Login): Promise<void> {
   await importAppImage(device);
 
   await type(server, `fleetctl label device ${ID} site=north`);
-  // The release with join tokens also has secrets.
+  // The oldest release has no secrets.
   const app = login === "token" ? { ...APP, secrets: [{ name: "licence" }] } : APP;
   await apply(server, "FleetDeployment", "web", { ...TARGETS, podmanV0: { containers: [app] } });
   const template = { ...TARGETS, deadlineSeconds: 3_600, systemUpgradeV1: {} };

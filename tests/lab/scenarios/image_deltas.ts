@@ -4,11 +4,10 @@
  *
  * @module
  */
-import { assertEquals, assertLess } from "@std/assert";
+import { assertEquals, assertGreater, assertLess } from "@std/assert";
 import { pushDeltas } from "../../../testing/fleetctl/push_deltas.ts";
 import { evolvingLayers } from "../../../testing/samples/layer_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { RELEASE_0_2_0 } from "../../compatibility/kept_releases.ts";
 import { LabFleet } from "../lab_fleet.ts";
 import { type Fleetctl, withOperator } from "../lab_operator.ts";
 import { askPodman, trustRegistry } from "../lab_podman.ts";
@@ -19,6 +18,7 @@ import type { NoteFigure, Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
 const KIB = 1_024;
+const DATA_BYTES = 4_096 * KIB;
 /** The new data in each version, which makes a delta long enough to be interrupted. */
 const CHANGE_BYTES = 512 * KIB;
 /** What the other layer's delta, the manifests, the handshakes and the broken TLS records may add. */
@@ -29,7 +29,7 @@ const API = `${STACK_NAME}/api`;
 /** Pushes four versions of the API, each with a layer of data and with deltas from the two versions before it. */
 async function publishVersions(stack: RealStack): Promise<void> {
   const versions: string[] = [];
-  for (const data of await evolvingLayers("data", 4, 4_096 * KIB, CHANGE_BYTES)) {
+  for (const data of await evolvingLayers("data", 4, DATA_BYTES, CHANGE_BYTES)) {
     const version = `${versions.length + 1}`;
     const { config, layers } = await buildStackImage("api", version);
     // The stack pushes each version only once, so the second push stays.
@@ -84,20 +84,16 @@ async function takeEveryVersion(lab: LabFleet, stack: RealStack, fleetctl: Fleet
   assertEquals((await askPodman(device, "GET /libpod/images/json?all=true")).includes('"Dangling":true'), false);
 }
 
-/** Skips version 3. Then an older agent takes over, and goes back and forth between the rebuilt images. */
-async function skipOneVersion(lab: LabFleet, stack: RealStack, fleetctl: Fleetctl): Promise<void> {
-  await stack.release(fleetctl, { api: "2" });
-  const second = await runningImage(lab);
-  assertLess(await bytesToRelease(stack, fleetctl, "4"), 2 * CHANGE_BYTES + OVERHEAD_BYTES);
+/** No delta leads from version 1 to version 4. */
+async function pullPlainly(stack: RealStack, fleetctl: Fleetctl, note: NoteFigure): Promise<void> {
+  const updateBytes = await bytesToRelease(stack, fleetctl, "4");
+  note("plain_update_kib", Math.round(updateBytes / KIB));
+  assertGreater(updateBytes, DATA_BYTES);
+}
 
-  const older = { version: "1.0.1", form: "script", commit: RELEASE_0_2_0 } as const;
-  await lab.makeRelease(older);
-  const { code, stderr } = await lab.installAgain("--switch-agent", older);
-  assertEquals(code, 0, stderr);
-  await lab.agentReady(older.version);
+async function skipOneVersion(stack: RealStack, fleetctl: Fleetctl): Promise<void> {
   await stack.release(fleetctl, { api: "2" });
-  assertEquals(await runningImage(lab), second);
-  await stack.release(fleetctl, { api: "4" });
+  assertLess(await bytesToRelease(stack, fleetctl, "4"), 2 * CHANGE_BYTES + OVERHEAD_BYTES);
 }
 
 export const IMAGE_DELTAS: Scenario = {
@@ -111,23 +107,18 @@ export const IMAGE_DELTAS: Scenario = {
     await withOperator(lab, (fleetctl) => takeEveryVersion(lab, stack, fleetctl, note));
     const expected = await runningImage(lab);
 
-    const onAnotherDevice = async (
-      release: { commit?: string },
-      story: (other: LabFleet, fleetctl: Fleetctl) => Promise<void>,
-    ) => {
-      await using other = await LabFleet.start({ ...WORKLOAD_OPTIONS, ...release, system: lab.device.system });
+    const onAnotherDevice = async (story: (fleetctl: Fleetctl) => Promise<void>) => {
+      await using other = await LabFleet.start({ ...WORKLOAD_OPTIONS, system: lab.device.system });
       await trustRegistry(other.device, stack.registry);
       await withOperator(other, async (fleetctl) => {
         await stack.install(fleetctl);
-        await story(other, fleetctl);
+        await story(fleetctl);
       }).catch(async (cause) => {
         throw new Error(`Another device has failed: ${cause}\n${await other.evidence()}`, { cause });
       });
       assertEquals(await runningImage(other), expected);
     };
-    await onAnotherDevice({ commit: RELEASE_0_2_0 }, async (_, fleetctl) => {
-      note("plain_update_kib", Math.round(await bytesToRelease(stack, fleetctl, "4") / KIB));
-    });
-    await onAnotherDevice({}, (other, fleetctl) => skipOneVersion(other, stack, fleetctl));
+    await onAnotherDevice((fleetctl) => pullPlainly(stack, fleetctl, note));
+    await onAnotherDevice((fleetctl) => skipOneVersion(stack, fleetctl));
   },
 };

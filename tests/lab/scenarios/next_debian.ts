@@ -1,6 +1,6 @@
 /**
- * Follows the guides to settings and to Debian 13 with a device that was shipped with 0.2.0. Once the device is
- * shipped, the scenario changes it only through the fleet, and uses its shell only to check the results.
+ * Follows the guides to settings and to Debian 13 with a device that was shipped with the previous release. From
+ * then on, the scenario changes it only through the fleet, and uses its shell only to check the results.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import type { WorkloadContainer } from "../../../contracts/containers/podman_wor
 import { shellQuote } from "../../../testing/run_program.ts";
 import { containerOf } from "../../../testing/samples/workload_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { RELEASE_0_2_0 } from "../../compatibility/kept_releases.ts";
+import { PREVIOUS_RELEASE } from "../../compatibility/kept_releases.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
@@ -151,9 +151,9 @@ async function moveToDebian13({ device }: LabFleet, packages: PackageLab): Promi
 export const NEXT_DEBIAN: Scenario = {
   name: "debian-12-to-13",
   title:
-    "without a login, a device of 0.2.0 gets a low port and exec, and moves to Debian 13 with the real stack's data",
+    "without a login, a shipped device gets a low port and exec, and moves to Debian 13 with the real stack's data",
   system: "debian-12",
-  options: { commit: RELEASE_0_2_0, setupOptions: "--podman", startTimeoutSec: 90 },
+  options: { commit: PREVIOUS_RELEASE, setupOptions: "--podman", startTimeoutSec: 90 },
   tools: [...REPOSITORY_TOOLS, ...STACK_TOOLS, "apt-get", "apt-ftparchive", "git"],
   run: (lab) =>
     withSubscription(lab, {}, async (packages) => {

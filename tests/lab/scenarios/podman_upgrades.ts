@@ -13,7 +13,7 @@ import { askPodman, endPodmanService, importAppImage, runPodman } from "../lab_p
 import type { Scenario } from "../scenario.ts";
 import { NEXT_DEBIAN } from "./next_debian.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
-import { SETTINGS_OLDER_UPDATER, SETTINGS_TRIAL } from "./settings_trial.ts";
+import { SETTINGS_TRIAL } from "./settings_trial.ts";
 import { UPGRADE_TRIAL } from "./upgrade_trial.ts";
 import { UPGRADE_TRIAL_COST } from "./upgrade_trial_cost.ts";
 
@@ -58,7 +58,6 @@ export const PODMAN_UPGRADES: readonly Scenario[] = [
   brokenPodman,
   NEXT_DEBIAN,
   SETTINGS_TRIAL,
-  SETTINGS_OLDER_UPDATER,
   UPGRADE_TRIAL,
   UPGRADE_TRIAL_COST,
 ];

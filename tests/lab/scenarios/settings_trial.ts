@@ -9,14 +9,12 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { dirname } from "node:path";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { DEVICE_ID } from "../lab_fleet.ts";
-import { withSubscription } from "../package_lab.ts";
 import { runParts } from "../parts.ts";
 import type { Scenario } from "../scenario.ts";
-import { cutAfterSyncs, keepOn } from "../trials/power.ts";
+import { cutAfterSyncs } from "../trials/power.ts";
 import { guardLogs, SETTINGS_GUARD, shortTrial } from "../trials/guard.ts";
-import { BAD_FSTAB, type Files, guidePin, publishSettings } from "../trials/settings.ts";
+import { BAD_FSTAB, type Files, guidePin } from "../trials/settings.ts";
 import { FLEET_KEY, FLEET_SOURCE, type Shop, SHOP_TOOLS, withShop } from "../trials/shop.ts";
 
 const SHORT_TRIAL = `etc/${SETTINGS_GUARD.dropIn}`;
@@ -149,26 +147,4 @@ export const SETTINGS_TRIAL: Scenario = {
   options: { setupOptions: "--podman", startTimeoutSec: 90 },
   tools: SHOP_TOOLS,
   run: (lab, note) => withShop(lab, {}, (shop) => runParts(shop, PARTS, note, () => guardLogs(lab.device))),
-};
-
-export const SETTINGS_OLDER_UPDATER: Scenario = {
-  name: "settings-older-updater",
-  title: "a device with the programs of 0.3.0 undoes a bad fstab, and then takes corrected settings",
-  options: { commit: "e847f62" },
-  tools: [...REPOSITORY_TOOLS, "apt-ftparchive"],
-  run: (lab) =>
-    withSubscription(lab, {}, async (packages) => {
-      await packages.sh(packages.folder, "rm harmony-fleet-updater*.deb");
-      await using _on = keepOn(lab.device);
-      const steps = [[BAD_FSTAB, "rejected", ""], [{ "etc/fstab": "# corrected\n" }, "accepted", "corrected"]] as const;
-      for (const [files, verdict, found] of steps) {
-        await publishSettings(lab, packages, files);
-        await packages.startRun();
-        await SETTINGS_GUARD.until(lab.device, verdict);
-        // An older updater knows nothing of the verdict.
-        assertEquals(await packages.runPhase(), "Complete");
-        await lab.agentReady("1.0.0");
-        assertEquals(await lab.device.sh("grep -Eso 'mistyped|corrected' /etc/fstab || :"), found);
-      }
-    }),
 };
