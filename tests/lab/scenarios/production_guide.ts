@@ -25,7 +25,7 @@ import type { Scenario } from "../scenario.ts";
 const EXAMPLE_DEVICE_ID = "edge-7k2m9x4qa1bc";
 /** What the page's output shows of the machine and the version that it was taken from. */
 const EXAMPLE_VALUES = new RegExp(`${EXAMPLE_DEVICE_ID}|x86_64|0\\.5\\.0`, "g");
-const NEXT_VERSION = "0.5.1-test";
+const NEXT_VERSION = "0.6.1-test";
 /** The lab's image has these packages, so the device has to lose them first. */
 const PODMAN_PACKAGES = ["podman", "uidmap", "catatonit", "aardvark-dns", "slirp4netns", "passt"];
 
