@@ -4,7 +4,6 @@ import { keptScript } from "../../testing/builds/kept_script.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { CANARY_LABEL, CANARY_VALUE, isTerminalRun } from "../../contracts/tasks/task_run.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import { republishes } from "../../lib/bus/buckets/republish.ts";
 import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";
 import { ScriptedSystem } from "../../testing/scripted/scripted_system.ts";
 import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
@@ -69,7 +68,6 @@ testWithRelease("today's devices work with the earlier operator, and operators f
   await bus.ensureBuckets(BUCKET_SPECS, 7, 1);
   earlier.start();
   await mixed.place(3);
-  assertEquals(await republishes(bus.core, BUCKETS.desiredState, ">"), true);
   await until("the agent to hold no consumer", async () => {
     const { consumers } = await bus.core.apiCall("$JS.API.CONSUMER.NAMES.KV_desired-state", null, "list consumers");
     return !JSON.stringify(consumers).includes("device-1_");

@@ -119,7 +119,7 @@ export class AdminBus extends NatsBus implements BusAdmin {
   /**
    * Updates a stream's configuration. The configuration may have a consumer limit that signals to agents that the
    * stream announces its writes (see `republish.ts`). Another client's consumer can make the server refuse that limit.
-   * The update is then repeated without it, and agents merely go on using consumers.
+   * The update is then repeated without it, and agents up to 0.5.0 merely go on using consumers.
    */
   async #update(streams: StreamAPI, want: Partial<StreamConfig> & { name: string }): Promise<void> {
     try {

@@ -1,7 +1,7 @@
 /**
  * A device's watch of its own keys, which at rest costs the server one plain subscription. It starts as an ordinary
- * watch. If the bucket republishes, it drops the consumer after the listing and follows the bucket's notices instead. A
- * notice is a message without a value that announces a write.
+ * watch, but drops the consumer after the listing and follows the bucket's notices instead. A notice is a message
+ * without a value that announces a write.
  *
  * @module
  */
@@ -17,7 +17,6 @@ import { LastingSubscription } from "../messaging/lasting_subscription.ts";
 import { NoticeFollower, type ReadKeys } from "./notice_follower.ts";
 import type { BusEntry, WatchEvent } from "../port.ts";
 import type { KeyRange } from "./push_reader.ts";
-import { republishes } from "./republish.ts";
 import { untilConnected, watchKeys } from "./watch.ts";
 
 /**
@@ -42,8 +41,8 @@ export class DeviceWatch {
    */
   #round = new AbortController();
   #isDenied = false;
-  /** Whether the bucket announces its writes to devices. This is checked after each listing by a consumer. */
-  #republishes = false;
+  /** Whether the latest listing by a consumer was complete, so that the follower can repeat it. */
+  #hasListed = false;
 
   constructor(core: BusCore, source: DeviceWatchSource) {
     this.#core = core;
@@ -115,7 +114,7 @@ export class DeviceWatch {
   async #repeatListing(signal: AbortSignal): Promise<BusEntry[] | null> {
     const { backoff, bounds } = this.#core.options;
     const retries = new Backoff(systemClock, { ...backoff, minMs: bounds.requestTimeoutMs });
-    while (this.#republishes && !this.#isDenied && !signal.aborted) {
+    while (this.#hasListed && !this.#isDenied && !signal.aborted) {
       try {
         return await this.#follower.repeatListing();
       } catch (error) {
@@ -131,43 +130,26 @@ export class DeviceWatch {
     return null;
   }
 
-  /** Watches the keys with a consumer, until `round` aborts or the bucket turns out to announce its writes. */
+  /** Lists the keys with a consumer. If the login may not receive notices, watches on until `round` aborts. */
   async *#consume(round: AbortController): AsyncGenerator<WatchEvent, void, undefined> {
     const consuming = new AbortController();
     using _ = onAbort(round.signal, () => consuming.abort());
     const events = watchKeys(this.#core, this.#source, consuming.signal, () => round.abort());
     // Frees the consumer even if the caller is not waiting for an event.
     using _release = onAbort(consuming.signal, () => void events.return());
-    this.#republishes = false;
+    this.#hasListed = false;
     this.#follower.beginListing();
     try {
       for await (const event of events) {
         if (event.kind === "entry") this.#follower.addToListing(event.entry);
-        if (event.kind === "current" && !this.#isDenied) void this.#abortOnceRepublished(consuming);
+        if (event.kind === "current" && !this.#isDenied) {
+          this.#hasListed = true;
+          consuming.abort();
+        }
         yield event;
       }
     } finally {
       consuming.abort();
-    }
-  }
-
-  /**
-   * Stops the consumer once the bucket announces its writes, which makes the consumer unnecessary. It asks the server
-   * repeatedly, because an operator may turn the announcements on at any time.
-   */
-  async #abortOnceRepublished(consuming: AbortController): Promise<void> {
-    const backoff = new Backoff(systemClock, this.#core.options.backoff);
-    while (!consuming.signal.aborted) {
-      try {
-        const answer = await republishes(this.#core, this.#source.bucket, this.#source.filter);
-        if (consuming.signal.aborted) return;
-        this.#republishes = answer;
-        if (answer) return consuming.abort();
-        await pause(systemClock, this.#rereadMs(0), consuming.signal);
-      } catch {
-        // Just ask again later. The consumer keeps delivering changes meanwhile, and reports its own failures.
-        await backoff.pause(consuming.signal);
-      }
     }
   }
 

@@ -97,17 +97,13 @@ Deno.test("an agent with a deployment and a finished upgrade reconnects", (t) =>
       await untilStored(BUCKETS.upgradeStatus, "complete");
     });
 
-    await t.step("and restores its documents at once if an older operator has recreated the buckets", async () => {
-      // This bucket is empty anyway. It changes first, because the agent may notice the loss of the others at any moment.
-      await operator.stopRepublishing(BUCKETS.systemUpgradeIntent);
-      const others = BUCKET_SPECS.filter(({ name }) => name !== BUCKETS.systemUpgradeIntent);
-      for (const { name } of others) await operator.deleteBucket(name);
-      await operator.ensureBuckets(others, 10, 1);
+    await t.step("and restores its documents at once if an operator has recreated the buckets", async () => {
+      for (const { name } of BUCKET_SPECS) await operator.deleteBucket(name);
+      await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
       await new DesiredStateWriter(operator).write([DEPLOYMENT]);
       await reconnect();
       await untilStored(BUCKETS.deviceInfo, "ready");
       await untilStored(BUCKETS.upgradeStatus, "complete");
       await untilStored(BUCKETS.deploymentStatus, "PodmanDisabled");
-      await waitUntil("a consumer", async () => (await operator.consumerNames(BUCKETS.systemUpgradeIntent)).length > 0);
     });
   }));

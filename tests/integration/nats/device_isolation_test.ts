@@ -178,8 +178,8 @@ fleetTest("known limit: from 2.11 on, a conditional write reveals the revision o
 
 fleetTest("a device cannot take over a consumer whose name it knows", async ({ plane, operator, b }) => {
   const a = await plane.connectDevice("a", { watchHeartbeatMs: 60_000 });
-  await operator.stopRepublishing(BUCKETS.desiredState);
-  const watch = new WatchTaker(await a.bucket(BUCKETS.desiredState), "a.>");
+  // No notices exist for this filter, so the watch keeps its consumer.
+  const watch = new WatchTaker(await a.bucket(BUCKETS.desiredState), "a.*");
   assertEquals((await watch.take(3)).at(-1), "current");
   const consumers = await operator.consumerNames(BUCKETS.desiredState);
   const [name] = consumers;

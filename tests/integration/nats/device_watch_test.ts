@@ -5,7 +5,6 @@ import { keySubject, noticeSubject, streamName } from "../../../contracts/subjec
 import { bucketStreamConfig, compareStreamConfig } from "../../../lib/bus/admin/admin_bus.ts";
 import { busError } from "../../../lib/bus/bus_error.ts";
 import { NOTICE_KEYS_MAX } from "../../../lib/bus/buckets/notice_follower.ts";
-import { republishes } from "../../../lib/bus/buckets/republish.ts";
 import { bytes } from "../../../testing/bytes.ts";
 import { WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
@@ -66,20 +65,6 @@ watchTest("writes and deletions arrive without a consumer", async ({ operator, p
   }));
 });
 
-watchTest("it keeps its consumer if the bucket does not republish", async ({ operator, put, watch }) => {
-  for (const [bucket, filter, key] of FOLLOWED) {
-    assertEquals(await republishes(operator.core, bucket, filter), true);
-    await operator.stopRepublishing(bucket);
-    assertEquals(await republishes(operator.core, bucket, filter), false);
-    assertEquals(await operator.consumerNames(bucket), []);
-    const events = await watch(bucket, filter);
-    for (const revision of [1, 2]) {
-      await put(bucket, key, "own");
-      assertEquals(await events.next(), `${key}=own@${revision}`);
-    }
-  }
-});
-
 watchTest("it keeps its consumer if the login may not subscribe to notices", async ({ put, watch }) => {
   const events = await watch(INTENT, "a");
   for (const revision of [1, 2]) {
@@ -88,7 +73,7 @@ watchTest("it keeps its consumer if the login may not subscribe to notices", asy
   }
 }, { config: testFleetConfig().replace('"subscribe":{', `"subscribe":{"deny":["${noticeSubject(INTENT, "a")}"],`) });
 
-watchTest("it drops its consumer once the bucket is updated in place", async (world) => {
+watchTest("notices arrive once an early release's bucket is updated in place", async (world) => {
   const { operator, put, untilNoConsumer, watch } = world;
   await operator.stopRepublishing(INTENT);
   await put(INTENT, "a", "kept");
@@ -96,24 +81,27 @@ watchTest("it drops its consumer once the bucket is updated in place", async (wo
   await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
   await untilNoConsumer(INTENT);
   await put(INTENT, "a", "next");
-  // On a busy machine, a missed heartbeat restarts the watch first.
-  await events.takeUntil("a=next@2");
+  assertEquals(await events.next(), "a=next@2");
   const { streams } = await operator.manager();
   for (const spec of BUCKET_SPECS) {
     const { config } = await streams.info(streamName(spec.name));
     assertEquals(compareStreamConfig(config, bucketStreamConfig(spec, 10, 1)), { changed: [], fixed: [] });
   }
-}, { watchHeartbeatMs: 100 });
+});
 
 watchTest("a consumer that prevents the mark does not stop the operator", async ({ operator }) => {
   await operator.stopRepublishing(INTENT);
-  const { consumers } = await operator.manager();
+  const { consumers, streams } = await operator.manager();
+  const settings = async () => {
+    const { consumer_limits, republish } = (await streams.info(streamName(INTENT))).config;
+    return [republish !== undefined, consumer_limits?.inactive_threshold];
+  };
   await consumers.add(streamName(INTENT), { durable_name: "audit", ack_policy: "explicit", inactive_threshold: 1e15 });
   await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
-  assertEquals(await republishes(operator.core, INTENT, "a"), false);
+  assertEquals(await settings(), [true, undefined]);
   await consumers.delete(streamName(INTENT), "audit");
   await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
-  assertEquals(await republishes(operator.core, INTENT, "a"), true);
+  assertEquals(await settings(), [true, 86_401e9]);
 });
 
 watchTest("reads that time out after a reconnect are repeated, not replaced by a consumer", async (world) => {
