@@ -91,11 +91,7 @@ accept_proven_settings() {
 # READY does not prove a key, because the agent may still hold a token from the previous one. The test gets its own.
 key_works() {
   [ -n "$(settings_on_trial)" ] && grep -qs '"identity"' "$root$CONFIG/agent.json" || return 0
-  key_code=0
-  with_progress 'testing the login' test_agent --test-login || key_code=$?
-  [ "$key_code" = "$EXIT_USAGE" ] || return "$key_code"
-  # An older agent lacks that option. Its self-test also fails for other causes, which only the report tells apart.
-  with_progress 'testing the login' test_agent --self-test || ! failed_checks | grep -q '^nats: '
+  with_progress 'testing the login' test_agent --test-login
 }
 
 restore_settings() {

@@ -72,14 +72,9 @@ take_lock() {
   [ "$live" = yes ] && [ "$dry" = no ] || return 0
   has flock || return 0
   lock_file=$root/run/harmony-fleet-setup.lock
-  # Whoever can open the file can hold the lock. Earlier releases let every user read it, and a new mode would not
-  # close what a user has opened, so such a file is replaced. Only root can have it open for writing.
-  if [ -e "$lock_file" ] && ! mode_is "$lock_file" 600 && ! is_open_for_writing "$lock_file"; then rm -f -- "$lock_file"; fi
+  # Whoever can open the file can hold the lock.
   umask 077
   exec 9>"$lock_file"
   umask 022
   flock -n 9 || die 'another install.sh is already running, or a packaged updater is in its smoke test'
 }
-
-# The mode of a link in /proc/PID/fd shows how the process has opened the file.
-is_open_for_writing() { find /proc/[0-9]*/fd -maxdepth 1 -lname "$(readlink -f -- "$1")" -perm -200 2>/dev/null | grep -q .; }

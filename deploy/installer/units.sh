@@ -4,8 +4,6 @@
 put_container_units() {
   for container_unit in $CONTAINER_UNITS; do
     container_source=containers/${container_unit%%:*} container_path=${container_unit#*:}
-    # An earlier release has none.
-    in_release "$container_source" || continue
     put_parent "${container_path%/*}"
     container_mode=644
     [ "$container_path" != "$USER_GENERATOR" ] || container_mode=755

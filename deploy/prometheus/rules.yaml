@@ -206,21 +206,20 @@ groups:
           runbook: docs/troubleshooting/status.md#devicessilent
 
       - alert: HarmonyFleetSiteSilent
-        # An operator before 0.3.0 only counts the sites.
-        expr: max by (job, site) (harmony_fleet_site_silent) or on (job) max by (job) (harmony_fleet_silent_sites) > 0
+        expr: max by (job, site) (harmony_fleet_site_silent) > 0
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:
-          summary: "Most devices are silent at {{ with $labels.site }}site {{ . }}{{ else }}a site{{ end }}"
+          summary: "Most devices are silent at site {{ $labels.site }}"
           command: "fleetctl status"
           runbook: docs/troubleshooting/status.md#sitesilent
 
       - alert: HarmonyFleetSiteDown
-        expr: max by (job, site) (harmony_fleet_site_down) or on (job) max by (job) (harmony_fleet_down_sites) > 0
+        expr: max by (job, site) (harmony_fleet_site_down) > 0
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:
-          summary: "An application is down on most devices at {{ with $labels.site }}site {{ . }}{{ else }}a site{{ end }}"
+          summary: "An application is down on most devices at site {{ $labels.site }}"
           command: "fleetctl status"
           runbook: docs/troubleshooting/status.md#sitedown
 
@@ -304,13 +303,9 @@ groups:
           runbook: docs/troubleshooting/status.md#rebootsoverdue
 
       - alert: HarmonyFleetDeploymentFailing
-        # The part after "or" applies only to an operator before 0.3.0, which does not say whether an outage is urgent.
         expr: |
           max by (job, deployment) (harmony_fleet_deployment_unhealthy_devices)
-          and (
-            max by (job, deployment) (harmony_fleet_deployment_outage_urgent)
-            or min by (job, deployment) (min_over_time(harmony_fleet_deployment_outage[15m]))
-          ) == 1
+          and max by (job, deployment) (harmony_fleet_deployment_outage_urgent) == 1
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:

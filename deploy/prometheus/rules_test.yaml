@@ -100,26 +100,6 @@ tests:
               command: fleetctl deployment devices web --phase unhealthy
               runbook: docs/troubleshooting/status.md#deploymentfailing
 
-  - name: outages of sites and deployments also page with the metrics of a 0.2.0 operator
-    interval: 1m
-    input_series:
-      - { series: "harmony_fleet_silent_sites", values: 0 2x15 }
-      - { series: "harmony_fleet_down_sites", values: 0 1x15 }
-      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="web"}', values: 0 9x15 }
-      - { series: 'harmony_fleet_deployment_outage{deployment="web"}', values: 0 1x15 }
-    promql_expr_test:
-      - expr: count(ALERTS{alertname=~"HarmonyFleetSite.*"})
-        eval_time: 0m
-        exp_samples: []
-      - expr: count by (alertname) (ALERTS{alertname=~"HarmonyFleet(Site.*|DeploymentFailing)", alertstate="firing"})
-        eval_time: 14m
-        exp_samples:
-          - { labels: '{alertname="HarmonyFleetSiteDown"}', value: 1 }
-          - { labels: '{alertname="HarmonyFleetSiteSilent"}', value: 1 }
-      - expr: count by (deployment) (ALERTS{alertname="HarmonyFleetDeploymentFailing", alertstate="firing"})
-        eval_time: 16m
-        exp_samples: [{ labels: '{deployment="web"}', value: 1 }]
-
   - name: a hold for crashes pages only while the harm goes on
     interval: 1m
     input_series:
