@@ -42,7 +42,6 @@ import {
   readDeployments,
   readDeviceHistory,
   readDeviceReports,
-  readGoodWorkloads,
   readHeartbeatTimes,
   readHistory,
   readRestarts,
@@ -166,7 +165,6 @@ export function busFleet(
     stableVersions: (kind, name, uid) => orUnavailable(readStableVersions(bus, kind, name, uid), { found: undefined }),
     deploymentRollouts: (name) => orUnavailable(readDeploymentRollouts(bus, name), { found: [], unreadable: [] }),
     deploymentChanges: (name) => orUnavailable(readDeploymentChanges(bus, name), { found: [], unreadable: [] }),
-    goodWorkloads: (name, uid) => orUnavailable(readGoodWorkloads(bus, name, uid), { found: [] }),
     recordChange: async (kind, change) => {
       const { key, record, workloads } = storedChange(kind, change);
       const history = await bus.bucket(BUCKETS.taskHistory);

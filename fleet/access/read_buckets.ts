@@ -17,11 +17,7 @@ import {
 } from "../../contracts/buckets.ts";
 import { decodeBytes, type Decoder, integer, object, optional } from "../../contracts/core/codec.ts";
 import { defined } from "../../contracts/core/defined.ts";
-import {
-  type EntryContent,
-  GOOD_WORKLOADS_PREFIX,
-  goodWorkloads,
-} from "../../contracts/deployments/deployment_rollout.ts";
+import type { EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
 import { deviceInfo } from "../../contracts/devices/device.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
@@ -308,13 +304,6 @@ export async function readStableVersions(bus: Bus, kind: StagedKind, name: strin
   }
   const list = reportedValue(stored);
   return { found: list?.uid === uid ? list.versions : undefined };
-}
-
-export async function readGoodWorkloads(bus: Bus, name: string, uid: string) {
-  const entry = await (await bus.bucket(BUCKETS.releaseRollout)).get(GOOD_WORKLOADS_PREFIX + name);
-  const { entries = [] } = reportedValue(decodeEntry(entry, goodWorkloads, documentMaxBytes(BUCKETS.releaseRollout))) ??
-    {};
-  return { found: entries.filter(({ deploymentId }) => deploymentId === uid) };
 }
 
 export async function readHistory<T>(bus: Bus, filter: string, decoder: Decoder<T>) {

@@ -10,7 +10,7 @@ import { type FleetAccess, type Listing, reportedValue } from "../ports/fleet_ac
 import type { StagedResource } from "../ports/resource_store.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { stableFromHistory } from "../rollout/migration.ts";
-import { contentOf, isSameVersion, type VersionContent, versionOf } from "./content.ts";
+import { isSameVersion, type VersionContent, versionOf } from "./content.ts";
 
 /** A version that an undo can return to. `content` is undefined if the history has not kept it. */
 export interface RollbackTarget {
@@ -63,20 +63,12 @@ async function readStable(resource: StagedResource, fleet: FleetAccess): Promise
 async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promise<Listing<RollbackTarget[]>> {
   const { metadata, metadata: { name } } = resource;
   const { uid } = resourceIdentity(metadata);
-  const isRelease = resource.kind === "AgentRelease";
   const present = versionOf(resource.spec);
-  const { found, problem } = await (isRelease ? fleet.rollouts(name) : fleet.deploymentRollouts(name));
+  const { found, problem } =
+    await (resource.kind === "AgentRelease" ? fleet.rollouts(name) : fleet.deploymentRollouts(name));
   const records = found.filter((record) => record.uid === uid);
-  if (isRelease || records.some(({ version }) => version !== present)) {
-    const earlier = stableFromHistory(records, present).filter(({ version }) => version !== present);
-    return { found: earlier.map(rollbackTargetOf), problem };
-  }
-  // The history shows no earlier version, so the history might have been lost. Fall back to the legacy list of stable
-  // workloads, unless that list includes the current version. Suppose that it lists v1 and v2, and v1 is current. The
-  // user might have undone v2, and only the history could tell. Offering v2 could then bring a bad version back.
-  const good = (await fleet.goodWorkloads(name, uid)).found
-    .map((entry) => ({ generation: entry.generation, version: versionOf(entry), content: contentOf(entry) }));
-  return { found: good.some(({ version }) => version === present) ? [] : good, problem };
+  const earlier = stableFromHistory(records, present).filter(({ version }) => version !== present);
+  return { found: earlier.map(rollbackTargetOf), problem };
 }
 
 /** Whether to suggest an undo to the user. Earlier versions are looked up only if the rollout has problems. */

@@ -9,11 +9,7 @@ import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
 import type { DeviceInfo, Heartbeat } from "../../contracts/devices/device.ts";
 import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
-import type {
-  DeploymentStatus,
-  DesiredDeployment,
-  DesiredEntry,
-} from "../../contracts/deployments/fleet_deployment.ts";
+import type { DeploymentStatus, DesiredEntry } from "../../contracts/deployments/fleet_deployment.ts";
 import type {
   ChangeRecord,
   DeploymentChangeRecord,
@@ -272,11 +268,6 @@ export interface FleetAccess {
   deploymentRollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
   /** Reads the recorded changes of a deployment's spec, secrets and labels, in no particular order. */
   deploymentChanges(name: string): Promise<History<DeploymentChangeRecord>>;
-  /**
-   * Reads a deployment's stable versions, newest first, from the list that older operator versions stored.
-   * {@link stableVersions} reads the current format.
-   */
-  goodWorkloads(name: string, uid: string): Promise<Listing<readonly DesiredDeployment[]>>;
   /**
    * Records a change in the history. Replaces the operator's record of the same change, which has no author. Unlike the
    * read methods of this interface, it throws on failure.

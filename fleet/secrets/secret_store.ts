@@ -83,7 +83,8 @@ export class SecretStore {
     await bucket.snapshot(`${VALUES_ROLLOUT_PREFIX}>`, ({ value }) => {
       lists.push(stableSecrets(tryDecode(rolloutRecord, value, BUCKETS.releaseRollout)));
     });
-    // Older operators recorded the stable secret versions under a different key prefix, so read that too.
+    // After the restore of an early release's backup, the stable versions are under this prefix until an operator has
+    // migrated them. A `secret set` or `secret undo` in that time must not discard their values.
     await bucket.snapshot(`${GOOD_WORKLOADS_PREFIX}>`, ({ value }) => {
       const { round } = tryDecode(goodWorkloads, value, BUCKETS.releaseRollout) ?? {};
       if (round !== undefined) lists.push(round.isGood ? round.versions : round.earlier);

@@ -12,7 +12,6 @@ import { foundReport } from "../../fleet/deployments/reports.ts";
 import {
   deploymentChange,
   type Part,
-  stableVersionOf,
   type StagedDeployment,
   workloadGenerationOf,
 } from "../../fleet/deployments/staged_deployment.ts";
@@ -97,11 +96,7 @@ async function readSource(fleet: FleetAccess, resource: StagedResource): Promise
   const record = reportedValue(await fleet.rolloutRecord(kind, metadata.name));
   const deploymentId = resourceIdentity(metadata).uid;
   const entries = kind === "FleetDeployment" ? (await fleet.deployments({ deploymentId })).found : [];
-  const listed = (await fleet.stableVersions(kind, metadata.name, deploymentId)).found;
-  const isEarlier = listed === undefined && kind === "FleetDeployment";
-  const stable = isEarlier
-    ? (await fleet.goodWorkloads(metadata.name, deploymentId)).found.map(stableVersionOf)
-    : listed ?? [];
+  const stable = (await fleet.stableVersions(kind, metadata.name, deploymentId)).found ?? [];
   const values = resource.kind === "FleetDeployment" ? await readValues(fleet, resource) : undefined;
   const soaking = [record, values?.record]
     .flatMap((one) => [...one?.members ?? [], ...one?.cohorts?.flatMap(({ soaks }) => soaks) ?? []])

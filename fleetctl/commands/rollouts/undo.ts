@@ -353,7 +353,7 @@ async function withContent(
   fleet: FleetAccess,
   stable: readonly RollbackTarget[] = [],
 ): Promise<Omit<Choice, "isGood">> {
-  const { kind, metadata, metadata: { name } } = resource;
+  const { kind, metadata: { name } } = resource;
   const isWanted = (one: VersionContent | undefined) =>
     one !== undefined && (own === undefined ? versionOf(one) === version : isSameVersion(one, own));
   if (isWanted(resource.spec)) return { generation, content: contentOf(resource.spec) };
@@ -363,9 +363,6 @@ async function withContent(
     ...changes.flatMap(({ previous, spec }) => [spec, previous]),
     ...stable.map(({ content }) => content),
     own,
-    // Older versions of Harmony Fleet left very large specs out of the history. So also search the stable workloads,
-    // which are stored separately.
-    ...kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, resourceIdentity(metadata).uid)).found : [],
   ].find(isWanted);
   if (content !== undefined) return { generation, content: contentOf(content) };
   throw refusal(resource, `the history lacks the spec of generation ${generation}; apply its manifest instead`);

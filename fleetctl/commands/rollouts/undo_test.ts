@@ -1,7 +1,6 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import type { AgentReleaseSpec } from "../../../contracts/releases/agent_release.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { GOOD_WORKLOADS_PREFIX } from "../../../contracts/deployments/deployment_rollout.ts";
 import type { DeviceStatus } from "../../../contracts/membership/device_resource.ts";
 import { rolloutHistoryKey, type RolloutHistoryRecord } from "../../../contracts/history/history_records.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../../contracts/history/stable_versions.ts";
@@ -306,17 +305,4 @@ Deno.test("release undo finds the artifacts of a rollout that an earlier operato
   await rollOut(fleet, agent("2"));
   await runLine(fleet, "release undo x");
   assertEquals((await stored(fleet)).spec, agent("1").spec);
-});
-
-Deno.test("deployment undo falls back on the operator's last good workload if the history is lost", async () => {
-  const fleet = await MemoryFleet.open();
-  await rollOut(fleet, web("1"));
-  const { podmanV0 } = web("1").spec;
-  const entries = [{ schema: 1, deploymentId: await fleet.uidOf("x"), name: "x", generation: 1, podmanV0 }];
-  await fleet.reportAt(BUCKETS.releaseRollout, `${GOOD_WORKLOADS_PREFIX}x`, { schema: 1, entries }, 0);
-  await rollOut(fleet, web("2"));
-  fleet.lose(BUCKETS.taskHistory);
-  await runLine(fleet, "deployment undo x");
-  assertEquals((await stored(fleet, "FleetDeployment")).spec, web("1").spec);
-  assertStringIncludes((await runLine(fleet, "deployment undo x")).err, "apply the earlier manifest instead");
 });
