@@ -3,8 +3,6 @@
  * NATS, and confirms a success with a heartbeat. It also handles reboot requests. The decisions are made in
  * `system_rules.ts` and `reboot_rules.ts`.
  *
- * The NATS buckets for requests and statuses are opened on first use, because older control planes do not create them.
- *
  * @module
  */
 import {

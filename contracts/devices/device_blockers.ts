@@ -41,7 +41,7 @@ export function blockedMessage(blocked: string, cause: BlockedCause): string | u
 /** Decodes `blockedBy`. The limit leaves room for the causes of newer agents. */
 export const blockedCauses = list(shortText, 32);
 
-/** Whether this cause blocks a ready agent. Older agents name their causes only in the `blocked` text. */
+/** Whether this cause blocks an agent. The status of a starting agent has no `blockedBy`, and only the text. */
 export function isBlockedBy(
   { blocked = "", blockedBy }: { readonly blocked?: string; readonly blockedBy?: readonly string[] },
   cause: BlockedCause,

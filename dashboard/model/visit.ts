@@ -160,9 +160,7 @@ export class Visit {
   async imageUsers(image: string): Promise<ReadonlySet<string>> {
     const groups = await this.read("image groups", (fleet) => fleet.imageGroups());
     if (groups === undefined) this.notes.add("Still reading which devices have this image");
-    const { found, unknown } = imageUsers(groups?.found ?? [], image);
-    if (unknown.size > 0) this.notes.add("Devices whose agent is too old to report images are left out");
-    return found;
+    return imageUsers(groups?.found ?? [], image);
   }
 
   /**

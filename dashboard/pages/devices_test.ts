@@ -39,10 +39,10 @@ function listed(live: LiveFleet, query: string) {
   });
 }
 
-Deno.test("the device list filters by image, and says that it leaves out older agents", async () => {
+Deno.test("the device list filters by image", async () => {
   assertEquals(await listed(await shop(), "image=till:1.5"), {
     names: ["shop-b"],
-    notes: ["Devices whose agent is too old to report images are left out"],
+    notes: [],
   });
 });
 

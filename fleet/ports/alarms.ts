@@ -68,7 +68,7 @@ const SHAPES = {
   }),
   /**
    * No auth callout (the service that checks device logins) is sending heartbeats. `lastSeenAt` is absent if none ever
-   * has. Older versions of the callout send no heartbeats.
+   * has.
    */
   callout: object({ lastSeenAt: optional(instant) }),
   certificate: object({ server: shortText, expiresAt: instant }),

@@ -18,16 +18,13 @@ function requestsTo(link: DeviceLink, device: string): DeviceRequests {
  * @throws {FleetError} if the device's agent is too old or has logs switched off, or if the user's login or the NATS
  *   server does not allow the request
  */
-export async function requireLogs(link: DeviceLink, device: string, isForHost: boolean): Promise<void> {
+export async function requireLogs(link: DeviceLink, device: string): Promise<void> {
   const requests = requestsTo(link, device);
-  const { agentVersion, hostLogs, logs } = await requests.info();
+  const { agentVersion, logs } = await requests.info();
   if (logs === undefined) {
     throw requests.error("E_LOGS", `its agent ${agentVersion} is too old to send them; upgrade it`);
   }
   if (!logs) throw requests.error("E_LOGS_OFF", "they are switched off by logs.enabled in its agent.json");
-  if (isForHost && !hostLogs) {
-    throw requests.error("E_LOGS", `its agent ${agentVersion} is too old to send the host's logs; upgrade it`);
-  }
   await requests.requireReachable("E_LOGS");
 }
 

@@ -44,7 +44,7 @@ export interface LogPages {
 /**
  * Reads the lines that a query selects, page by page from the newest to the oldest.
  *
- * @throws {FleetError} if the first request fails, or `E_LOGS` if the agent is too old for the query
+ * @throws {FleetError} if the first request fails, or `E_LOGS` if the agent is too old to send pages
  */
 export async function readLogPages(
   device: string,
@@ -52,7 +52,9 @@ export async function readLogPages(
   query: LogQuery,
 ): Promise<LogPages> {
   const newest = await ask({ tail: Math.min(query.tail, LOG_LINES_MAX), ...rangeOf(query) });
-  if (newest.nowUs === undefined) return fromOlderAgent(device, newest, query);
+  if (newest.nowUs === undefined) {
+    throw new FleetError(`Cannot read the logs of ${device}: its agent is too old; upgrade it`, { code: "E_LOGS" });
+  }
   const pages = [newest.lines];
   const collected = () => ({ newest, lines: pages.toReversed().flat() });
   let [oldest, left, chars] = [newest, query.tail - newest.lines.length, 0];
@@ -81,15 +83,4 @@ function rangeOf({ since, until }: LogQuery, nowUs?: number): Omit<PageRequest, 
   };
   const [from, to] = [end(since), end(until)];
   return defined({ sinceS: from.ageS, sinceUs: from.atUs, untilS: to.ageS, untilUs: to.atUs });
-}
-
-/** Builds the result from the only answer of an older agent, which cannot page and ignores unknown request fields. */
-function fromOlderAgent(device: string, answer: LogAnswer, { since, tail, until }: LogQuery): LogPages {
-  if (until !== undefined || (since !== undefined && "atUs" in since)) {
-    const message =
-      `Cannot read the logs of ${device}: its agent is too old for --until and absolute times; upgrade it`;
-    throw new FleetError(message, { code: "E_LOGS" });
-  }
-  const isFull = answer.lines.length === LOG_LINES_MAX && tail > LOG_LINES_MAX;
-  return { newest: answer, oldest: isFull ? { ...answer, cut: true } : answer, lines: answer.lines };
 }

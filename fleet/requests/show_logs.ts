@@ -41,8 +41,7 @@ function toEndOfMillisecond(time: LogTime | undefined): LogTime | undefined {
   return time !== undefined && "atUs" in time ? { atUs: time.atUs + 999 } : time;
 }
 
-function omissionText({ earlier, hostCursor, nowUs }: LogAnswer): string {
-  if (nowUs === undefined) return `${FULL_ANSWER}; a newer agent would send them`;
+function omissionText({ earlier, hostCursor }: LogAnswer): string {
   if (earlier !== undefined) return "older lines are left out, because there are too many; read them with --until";
   if (hostCursor !== undefined) return "older lines are left out: the updater is too old, or the journal is damaged";
   return "older lines are left out, because the log was emptied or replaced meanwhile";
@@ -64,7 +63,7 @@ export async function showLogs(
   { follow, host, previous, since, tail, timestamps, until }: LogsOptions,
   output: RequestOutput,
 ): Promise<void> {
-  await requireLogs(link, device, host !== undefined);
+  await requireLogs(link, device);
   const waitMs = timeoutMs + (host === undefined ? 0 : HOST_LOG_TIMEOUT_MS);
   const schema = host === undefined ? LOGS_SCHEMA : HOST_LOGS_SCHEMA;
   const read = (request: Omit<LogRequest, "schema">, id?: string) =>

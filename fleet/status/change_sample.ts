@@ -38,9 +38,7 @@ export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): 
     const device = view.devices.get(deviceId);
     if (device === undefined || sampled.keys().some(({ metadata }) => metadata.name === deviceId)) continue;
     const { found, problem } = await fleet.deployments({ deviceId });
-    // Ignore a read error if the fleet has no deployments: an older operator version may not have created the bucket
-    // for deployment reports.
-    if (problem !== undefined && view.deployments.size > 0) return problem;
+    if (problem !== undefined) return problem;
     sampled.set(device, found);
     if (sampled.size === SAMPLED_DEVICES_MAX) break;
   }

@@ -24,7 +24,7 @@ function calloutDownFinding({ lastSeenAt }: NonNullable<ControlPlane["callout"]>
     why: [
       hasStopped
         ? "Its heartbeats have stopped: fleet-callout is down, or cannot reach NATS or the issuer's keys"
-        : "Start fleet-callout. If it is running, upgrade it: an older callout works, but sends no heartbeats",
+        : "Start fleet-callout",
     ],
     since: lastSeenAt,
     next:

@@ -61,7 +61,7 @@ export function containerEffects(
 function runsWorkload({ generation = 0, spec, version }: RunningDeployment, wanted: FleetDeployment): boolean {
   if (spec !== undefined) return sameContainers(spec.podmanV0, wanted.spec.podmanV0);
   if (version !== undefined) return version === deploymentChange(wanted).content;
-  // Older agents report only the deployment's generation, and no digest. Such a device runs the wanted containers if
+  // The report has only the deployment's generation, and no digest. The device then runs the wanted containers if
   // its generation lies between the last one that edited the containers and the current one.
   return generation >= workloadGenerationOf(wanted) && generation <= resourceIdentity(wanted.metadata).generation;
 }

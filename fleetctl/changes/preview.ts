@@ -298,13 +298,8 @@ function rebuiltVersion(
       "or, if no device has that binary, delete that release first";
   }
   for (const { metadata, status } of devices) {
-    const { agentVersion, arch, binarySha256, form, upgrade } = status ?? {};
+    const { agentVersion, arch, binarySha256: sha256, form } = status ?? {};
     if (agentVersion !== version) continue;
-    // An older agent does not report its own SHA-256, so take the SHA-256 from the status of its last upgrade.
-    const upgradedTo = upgrade?.phase === "complete" && upgrade.targetVersion === version
-      ? upgrade.artifactSha256
-      : undefined;
-    const sha256 = binarySha256 ?? upgradedTo;
     if (sha256 === undefined || !artifacts.some((artifact) => isRebuilt(artifact, { arch, form, sha256 }))) continue;
     return `${metadata.name} runs ${version} with another SHA-256: ${raise}`;
   }

@@ -8,8 +8,9 @@
  *
  * Buckets on disk need none of this: they get far fewer writes, and the server skips their empty blocks.
  *
- * Older operator versions did not compact, so a bucket can span too many revisions for a compaction. The operator then
- * rebuilds it: it reads each key, empties the bucket, and writes the copies. A rebuild has two risks:
+ * While no operator runs, a bucket can come to span too many revisions for a compaction: with 100,000 devices, in about
+ * six hours. The operator then rebuilds it: it reads each key, empties the bucket, and writes the copies. A rebuild has
+ * two risks:
  *
  * - If the operator is killed between the last two steps, the heartbeats are lost, as in a restart of the server.
  * - In a cluster, the servers look up every revision once more if a heartbeat arrives just as the bucket is emptied.

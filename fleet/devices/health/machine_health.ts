@@ -38,8 +38,8 @@ export function diskUseText(use: DiskUse): string | undefined {
 }
 
 /**
- * Adds the warnings of a device's last heartbeat to its status. A warning in either one counts, because an older
- * `fleet-operator` does not copy a newer agent's warnings into the status.
+ * Adds the warnings of a device's last heartbeat to its status. A warning in either one counts, because the status
+ * lags behind while `fleet-operator` is stopped or busy.
  */
 export function withHeartbeatWarnings<Status extends VitalsStatus>(
   status: Status,

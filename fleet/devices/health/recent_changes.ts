@@ -166,7 +166,7 @@ function deploymentChanges(
   const { generation = 0, name, values, version: reported } = reportedValue(status) ?? {};
   const subject = `deployment/${name}`;
   const rollout = past.rollouts.find((record) => record.uid === deploymentId && record.generation <= generation);
-  // Older agent versions report no workload version, so look it up by the generation that they report.
+  // A report names no workload version if the device's entry has none, so look it up by the generation.
   const version = reported ?? (entry?.generation === generation ? entry.version : rollout?.version);
   const { areOnlyValuesNew, mayValuesBeNew } = whatIsNew(entry?.ranWell ?? [], version, values);
 

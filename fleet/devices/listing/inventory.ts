@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { Device, DeviceStatus } from "../../../contracts/membership/device_resource.ts";
+import type { Device } from "../../../contracts/membership/device_resource.ts";
 import type { Inventory } from "../../../contracts/devices/inventory.ts";
-import { type Block, type Column, section, toned } from "../../display/blocks.ts";
+import { type Block, type Column, section } from "../../display/blocks.ts";
 import { byteSize, joined } from "../../display/format.ts";
 
 export function hostColumn<Row>(inventoryOf: (row: Row) => Inventory | undefined): Column<Row> {
@@ -22,22 +22,8 @@ export function machineColumns<Row>(inventoryOf: (row: Row) => Inventory | undef
   ];
 }
 
-/** Returns which program, the agent or the updater, is too old to report the device's whole inventory, if any. */
-export function tooOldForInventory(status: DeviceStatus | undefined): "agent" | "updater" | undefined {
-  if (status?.agentVersion === undefined) return undefined;
-  if (status.inventory === undefined) return "agent";
-  // A missing list of addresses means that the updater is too old. A newer updater always sends one, even if empty.
-  return status.updaterVersion !== undefined && status.inventory.addresses === undefined ? "updater" : undefined;
-}
-
-const MISSING = {
-  agent: "everything, because the agent is too old",
-  updater: "addresses, model, serial number and memory, because the updater is too old",
-};
-
 export function machineSection({ status }: Device): Block {
   const { addresses, hostName, macAddresses, memoryBytes, model, serialNumber, timeZone } = status?.inventory ?? {};
-  const tooOld = tooOldForInventory(status);
   return section("Machine", {
     fields: [
       ["Host name", hostName],
@@ -47,7 +33,6 @@ export function machineSection({ status }: Device): Block {
       ["Serial number", serialNumber],
       ["Memory", memoryBytes === undefined ? undefined : byteSize(memoryBytes)],
       ["Time zone", timeZone],
-      ["Not reported", toned(tooOld && MISSING[tooOld], "faint")],
     ],
   });
 }

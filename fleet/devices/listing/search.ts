@@ -93,15 +93,10 @@ function hasImage({ digest, image = "" }: ContainerImage, wanted: string): boole
   return [tagged, untagged].some((name) => `/${name}`.endsWith(`/${wantedName}`));
 }
 
-/**
- * Finds the devices that use an image. `found` has their IDs. `unknown` has the other devices that leave a container's
- * image unreported, as older agents do.
- */
-export function imageUsers(groups: readonly ImageGroup[], wanted: string) {
-  const devicesWith = (matches: (container: ContainerImage) => boolean) =>
-    new Set(groups.filter(({ containers }) => containers.some(matches)).flatMap(({ deviceIds }) => deviceIds));
-  const found = devicesWith((container) => hasImage(container, wanted));
-  return { found, unknown: devicesWith(({ image }) => image === undefined).difference(found) };
+/** Returns the IDs of the devices that use an image. */
+export function imageUsers(groups: readonly ImageGroup[], wanted: string): Set<string> {
+  const using = groups.filter(({ containers }) => containers.some((container) => hasImage(container, wanted)));
+  return new Set(using.flatMap(({ deviceIds }) => deviceIds));
 }
 
 /**

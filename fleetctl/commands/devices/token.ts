@@ -23,7 +23,6 @@ import {
   idPrefix,
   KEYS,
   REFUSALS,
-  REVOCATIONS,
   type TokenRecord,
   tokenRefusal,
   TOKENS,
@@ -277,16 +276,15 @@ async function groupWarnings(core: BusCore, groups: readonly string[], runner: C
 /**
  * Returns true if the auth callout is not running.
  *
- * A running callout watches the logins bucket, so this function looks for its watch. An older callout watches only the
- * revocations in that bucket, and also counts as running. Returns false if the watches cannot be listed, for example
- * for lack of permission.
+ * A running callout watches the logins bucket, so this function looks for its watch. Returns false if the watches
+ * cannot be listed, for example for lack of permission.
  */
 async function lacksCallout(core: BusCore): Promise<boolean> {
   const subject = `${API_PREFIX}.CONSUMER.LIST.${streamName(BUCKETS.logins)}`;
   const { consumers } = await core.apiCall(subject, null, "look for a callout").catch(() => ({ consumers: null }));
-  const subjects = [CALLOUT_FILTER, REVOCATIONS.filter].map((filter) => keySubject(BUCKETS.logins, filter));
+  const watched = keySubject(BUCKETS.logins, CALLOUT_FILTER);
   return Array.isArray(consumers) &&
-    !consumers.some((each) => each.push_bound && subjects.includes(each.config.filter_subject));
+    !consumers.some((each) => each.push_bound && each.config.filter_subject === watched);
 }
 
 async function saveSecret(path: string, text: string): Promise<void> {

@@ -7,7 +7,6 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import type { Device } from "../../../contracts/membership/device_resource.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { version } from "../../../contracts/core/formats.ts";
-import { tooOldForInventory } from "../../../fleet/devices/listing/inventory.ts";
 import {
   answerPackageQuery,
   PACKAGE_QUERY_FORM,
@@ -18,7 +17,7 @@ import {
 } from "../../../fleet/devices/listing/packages.ts";
 import { isUnpatchedSince } from "../../../fleet/devices/listing/patching.ts";
 import { deviceSearch, imageUsers } from "../../../fleet/devices/listing/search.ts";
-import { counted, toKebabCase } from "../../../fleet/display/format.ts";
+import { toKebabCase } from "../../../fleet/display/format.ts";
 import { parseSpanSeconds } from "../../../lib/time_span.ts";
 import { collectGroups, decodeArgument } from "../../arguments.ts";
 import { note, withProgress } from "../../render/terminal.ts";
@@ -112,23 +111,16 @@ interface FilteredDevices {
   readonly packageMatches?: PackageMatches;
 }
 
-/** Applies all filters. Warns if some devices could not be checked, for example because their agent is too old. */
+/** Applies all filters. Warns if some devices could not be checked, because their packages are unknown. */
 export async function filterDevices(
   devices: readonly Device[],
   filters: DeviceFilters,
   context: CommandContext,
 ): Promise<FilteredDevices> {
-  const { image, search, unpatchedFor } = filters;
+  const { image, unpatchedFor } = filters;
   const sinceMs = context.fleet.nowMs() - (unpatchedFor ?? 0);
   const matching = devices.filter(deviceMatcher(filters))
     .filter((device) => unpatchedFor === undefined || isUnpatchedSince(device, sinceMs));
-  if (search !== undefined && matching.length === 0) {
-    const tooOld = devices.filter(({ status }) => tooOldForInventory(status) !== undefined).length;
-    const warning = `warning: the agent or updater is too old to report a whole inventory on ${
-      counted(tooOld, "device")
-    }`;
-    if (tooOld > 0) await note(context.terminal, warning);
-  }
   const remaining = image === undefined ? matching : await filterByImage(matching, image, context);
   return filters.package === undefined
     ? { devices: remaining }
@@ -156,10 +148,6 @@ async function filterByPackage(
 async function filterByImage(devices: readonly Device[], image: string, { fleet, terminal }: CommandContext) {
   const { found: groups, problem } = await withProgress(terminal, "reading images", () => fleet.imageGroups());
   if (problem !== undefined) throw new FleetError(`Cannot filter by image: ${problem}`, { code: "E_STATE" });
-  const { found, unknown } = imageUsers(groups, image);
-  const tooOld = devices.filter(({ metadata }) => unknown.has(metadata.name)).length;
-  if (tooOld > 0) {
-    await note(terminal, `warning: left out ${counted(tooOld, "device")} whose agent is too old to report images`);
-  }
+  const found = imageUsers(groups, image);
   return devices.filter(({ metadata }) => found.has(metadata.name));
 }

@@ -45,15 +45,13 @@ Deno.test("get devices searches the inventory, and filters by group, agent versi
     "--image ill": "",
   };
   for (const [options, names] of Object.entries(cases)) assertEquals(await found(fleet, options), names, options);
-  assertMatch((await runLine(fleet, "get devices --image till")).err, /1 device whose agent is too old/);
   assertEquals((await runLine(fleet, "get releases --search a")).code, EXIT.usage);
 });
 
-Deno.test("describe shows the machine and the join token, escapes what a device says, and names an old agent", async () => {
+Deno.test("describe shows the machine and the join token, and escapes what a device says", async () => {
   const fleet = await shop();
   assertMatch((await runLine(fleet, "describe device a")).out, /with token 3fa85f64.*Host name: +till-7\n/s);
   assertStringIncludes((await runLine(fleet, "describe device b")).out, "till-17\\u202e");
-  assertStringIncludes((await runLine(fleet, "describe device c")).out, "the agent is too old");
 });
 
 Deno.test("apply keeps annotations until they are set to null, and they are searched and exported", async () => {

@@ -38,19 +38,17 @@ export const INSTALLED_TRUST: ServerTrust = { caFile: true, authorities: [] };
 /** Returns the CAs that a device trusts now, and will still trust after applying the latest `fleetctl nats move`. */
 export function trustOf(device: MovingDevice, move: ServerMove | undefined): ServerTrust {
   const offered = move?.authorities?.map(authorityDigest) ?? [];
-  const present = currentTrust(device, move?.generation, offered);
+  const present = currentTrust(device);
   if (!move?.withdraw || offered.length === 0) return present;
   // After `fleetctl nats move --withdraw`, the device will trust only the CAs in `offered`. Count only those, because
   // the device could drop the rest before the server gets its new certificate.
   return { caFile: false, authorities: present.authorities.filter((digest) => offered.includes(digest)) };
 }
 
-function currentTrust(device: MovingDevice, generation: number | undefined, offered: string[]): ServerTrust {
+function currentTrust(device: MovingDevice): ServerTrust {
   if (typeof device === "string" || !device.serverMove) return INSTALLED_TRUST;
-  // Older agent versions report only which `nats move` they applied last, not which CAs they trust. Assume that such a
-  // device no longer trusts the CA file that it was installed with, because an earlier `nats move` may have withdrawn
-  // it.
-  return device.serverTrust ?? { caFile: false, authorities: device.serverMove === generation ? offered : [] };
+  // A move may have withdrawn any CA, so count on none that the device does not name.
+  return device.serverTrust ?? { caFile: false, authorities: [] };
 }
 
 /**

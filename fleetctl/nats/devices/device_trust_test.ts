@@ -19,9 +19,8 @@ pure("a device's report counts even if its move was canceled, or undone by a res
   }
 });
 
-pure("an agent that reports only its move is known to trust only the CAs of that move", () => {
-  assertEquals(trustOf({ serverMove: 7 }, MOVE), { caFile: false, authorities: [B] });
-  assertEquals(trustOf({ serverMove: 6 }, MOVE), { caFile: false, authorities: [] });
+pure("an agent that reports only its move is not known to trust any CA", () => {
+  assertEquals(trustOf({ serverMove: 7 }, MOVE), { caFile: false, authorities: [] });
 });
 
 pure("a withdrawal of CAs counts before a device has followed it, and one of addresses changes nothing", () => {

@@ -100,10 +100,5 @@ Deno.test("readLogPages() says that an older agent or updater has left lines out
     const { numbers, oldest } = await read(SOURCES.journal, { tail: 100, since: at(1), until: at(50) });
     assertEquals([numbers, oldest.cut], [[], true]);
     const older = ({ earlier: _earlier, nowUs: _nowUs, ...answer }: LogAnswer) => answer;
-    assertEquals((await read(SOURCES.container, { tail: Infinity }, older)).oldest.cut, true);
-    await assertRejects(
-      () => read(SOURCES.container, { tail: 1, until: { ageS: 9 } }, older),
-      Error,
-      "too old for --until",
-    );
+    await assertRejects(() => read(SOURCES.container, { tail: 1 }, older), Error, "its agent is too old");
   }));

@@ -112,9 +112,8 @@ Deno.test("fleetctl logs", async (t) => {
     assert(await following.catch((error) => error === ending.signal.reason));
     assertEquals(terminal.stdout.match(/\w+$/gm), ["first", "second", "third"]);
   });
-  await t.step("asks for a log of the host only if the agent knows them", async () => {
+  await t.step("asks the updater for a log of the host", async () => {
     await using _ = await fleet.serve();
-    await fails(`${logs} d --host kernel`, 1, "too old to send the host's logs");
     await fleet.report(true, true);
     await fails(`${logs} d --host kernel --previous`, 1, "its updater does not answer");
   });
