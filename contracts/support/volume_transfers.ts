@@ -5,7 +5,7 @@
  * | Request | Reports and data |
  * |---|---|
  * | any dry run | `planned` |
- * | `export` | `planned`, `copying`, `sending`, and then the archive as `data` |
+ * | `export` | `planned`, `copying`, `sending`, the archive as `data`, and from 0.6.0 on `ended` |
  * | `import` | `planned`; the client sends the archive as `data` and `end`; `unpacking`, `swapping`, `starting`, `ended` |
  * | `undo` | `planned`, `swapping`, `starting`, `ended` |
  *
@@ -94,9 +94,14 @@ export const volumeReport = object({
     "With 'sending' and 'starting', if containers were stopped: the time from their stop until the first could start.",
     optional(integer(0)),
   ),
-  problem: described(
-    "With 'ended': why the deployment has not become ready, although the volumes were swapped.",
-    optional(detail),
+  killed: described(
+    "With 'sending': the containers that write to the volumes, and were killed at their stop timeout.",
+    optional(list(containerName, DEPLOYMENT_CONTAINERS_MAX)),
   ),
+  downMs: described(
+    "With 'ended', if containers were stopped: the time from their stop until the deployment was ready again.",
+    optional(integer(0)),
+  ),
+  problem: described("With 'ended': why the deployment has not become ready again.", optional(detail)),
 });
 export type VolumeReport = Decoded<typeof volumeReport>;

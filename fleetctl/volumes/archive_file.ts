@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { instantAt } from "../../contracts/core/formats.ts";
 import { fileSystemError, type WritableFile } from "../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFileWith, tempPath } from "../../lib/durable/replace_file.ts";
@@ -27,6 +28,16 @@ export async function checkTarget(path: string): Promise<{ readonly exists: bool
   // The archive is renamed into place, which would replace a link or a device such as /dev/null.
   if (entry !== null && entry.kind !== "file") throw inputError(`Cannot write ${path}: it is not a regular file`);
   return { exists: entry !== null };
+}
+
+/**
+ * Chooses the path for an archive that was made after a kill. Such an archive may lack data, so it replaces no file, and
+ * goes beside an existing one: `web.killed-20270131T030000Z.tgz`.
+ */
+export async function pathAfterKill(path: string, nowMs: number): Promise<string> {
+  if (await osFileSystem.stat(path) === null) return path;
+  const time = instantAt(nowMs).replaceAll(/[-:]|\.\d+/g, "");
+  return await pathAfterKill(path.replace(/(\.tgz|\.tar\.gz)?$/, `.killed-${time}$1`), nowMs);
 }
 
 /** Lets `write` fill a temporary file, which then replaces `path`. If `write` throws, no file is left or changed. */

@@ -52,11 +52,12 @@ export async function readUntil(
 }
 
 /** Yields the data of a stream, up to its `end`. */
-export async function* readData(stream: Stream): AsyncGenerator<Uint8Array> {
+export async function* readData(stream: Stream, onReport?: OnReport): AsyncGenerator<Uint8Array> {
   while (true) {
     const { body, kind } = await stream.read();
     if (kind === "end") return;
     if (kind === "data") yield body;
+    if (kind === "report") onReport?.(decodeBody(volumeReport, body));
   }
 }
 

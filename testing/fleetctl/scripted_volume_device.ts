@@ -59,8 +59,10 @@ export class ScriptedVolumeDevice implements AsyncDisposable {
   plan: VolumePlan = { volumes: ["data"], deployment: "web", leftOut: [], unused: [], jobs: [] };
   /** What an export sends, and what the last import has received. */
   archive: Uint8Array = new Uint8Array();
-  /** Why the deployment does not become ready after a swap. */
+  /** Why the deployment does not become ready after a transfer. */
   problem: string | undefined;
+  /** The containers that an export kills. */
+  killed: string[] | undefined;
   /** What the device does before it reaches a point of a real transfer. It may wait, or throw a `StreamEnded`. */
   before: Partial<Record<Point, (stream: Stream) => unknown>> = {};
   /** The requests that were no dry run. */
@@ -113,7 +115,7 @@ export class ScriptedVolumeDevice implements AsyncDisposable {
     await report(planned);
     if (volumes.export !== undefined) {
       await report({ step: "copying" });
-      await report({ step: "sending", tarBytes: 10_240, stoppedMs: 1_200 });
+      await report({ step: "sending", tarBytes: 10_240, stoppedMs: 1_200, ...this.killed && { killed: this.killed } });
       await this.before.data?.(stream);
       await stream.write("data", this.archive);
     } else {
@@ -124,8 +126,8 @@ export class ScriptedVolumeDevice implements AsyncDisposable {
       }
       await report({ step: "swapping" });
       await report({ step: "starting", stoppedMs: 1_200 });
-      await report({ step: "ended", ...this.problem && { problem: this.problem } });
     }
+    await report({ step: "ended", ...this.problem === undefined ? { downMs: 3_400 } : { problem: this.problem } });
     await this.before.end?.(stream);
   }
 }

@@ -191,7 +191,7 @@ function jobsToRerun(
   volumes: readonly string[],
   records: readonly DeploymentRecord[],
 ): string[] {
-  const writers = containers.filter((one) => namedMounts(one, volumes).some(({ readOnly }) => !readOnly));
+  const writers = containers.filter((one) => writesTo(one, volumes));
   const reachesData = (job: string) => {
     const reached = dependenciesOf(job, containers).add(job);
     return writers.some(({ name }) => reached.has(name));
@@ -203,6 +203,11 @@ function jobsToRerun(
 
 function namedMounts({ volumes = [] }: WorkloadContainer, names: readonly string[]) {
   return volumes.filter(({ source, type }) => type === "named" && names.includes(source));
+}
+
+/** Whether a container mounts one of the volumes writable. */
+export function writesTo(container: WorkloadContainer | undefined, volumes: readonly string[]): boolean {
+  return container !== undefined && namedMounts(container, volumes).some(({ readOnly }) => !readOnly);
 }
 
 function mountsAny(workload: Workload | undefined, volumes: readonly string[]): boolean {

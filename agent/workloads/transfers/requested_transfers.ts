@@ -1,6 +1,6 @@
 /**
  * Connects exports and imports of volumes to the workload loop. It admits one transfer at a time, watches a deployment
- * that starts on swapped data, and clears up after transfers. `docs/design/containers.md` explains the design.
+ * that starts after one, and clears up after transfers. `docs/design/containers.md` explains the design.
  *
  * @module
  */
@@ -19,12 +19,13 @@ import { effectsOf, type PlannedStop } from "../plan/planned_stop.ts";
 import type { DeploymentView } from "../report/deployment_view.ts";
 import { LoopTurns } from "./loop_turns.ts";
 import { type DeviceState, TransferRefusal } from "./plan_transfer.ts";
-import { type Starting, swapOutcome } from "./swap_outcome.ts";
+import { type StartEnd, type Starting, startOutcome } from "./start_outcome.ts";
 import {
   PLAN_WAIT_MS,
   runExport,
   runImport,
   runUndo,
+  type StopKind,
   type TransferClient,
   type TransferParts,
   type TransferPass,
@@ -47,8 +48,9 @@ interface RequestedTransfersOptions extends Omit<TransferParts, "turns" | "watch
 }
 
 interface WatchedStart {
+  readonly after: StopKind;
   starting: Starting;
-  readonly end: (problem: string | undefined) => void;
+  readonly end: (end: StartEnd) => void;
 }
 
 export class RequestedTransfers {
@@ -57,7 +59,7 @@ export class RequestedTransfers {
   /** A transfer whose client has gone still holds this while it clears up. */
   readonly #mutex = new Mutex();
   readonly #clients = new Set<TransferClient>();
-  /** The deployments that are starting on swapped data, by ID. */
+  /** The deployments that are starting after a transfer, by ID. */
   readonly #starts = new Map<string, WatchedStart>();
 
   constructor(options: RequestedTransfersOptions) {
@@ -73,7 +75,7 @@ export class RequestedTransfers {
     }
     this.#clients.add(client);
     try {
-      await this.#mutex.runExclusive(() => this.#transfer(request, client).finally(() => this.#tidy()));
+      await this.#mutex.runExclusive(() => this.#transfer(request, client).finally(() => this.#endTransfer()));
     } finally {
       this.#clients.delete(client);
     }
@@ -81,7 +83,7 @@ export class RequestedTransfers {
 
   async #transfer(request: VolumeRequest, client: TransferClient): Promise<void> {
     const { engine, log } = this.#options;
-    const parts = { ...this.#options, turns: this.#turns, watchStart: (id: string) => this.#watchStart(id) };
+    const parts = { ...this.#options, turns: this.#turns, watchStart: this.#watchStart.bind(this) };
     // The previous content is known only after a recovery. That takes a turn, so that it never overlaps with the loop's own.
     await this.#turns.take(PLAN_WAIT_MS, client.signal, () => engine.transfers.recover());
     if (request.export !== undefined) {
@@ -100,9 +102,9 @@ export class RequestedTransfers {
     await runUndo(client, parts);
   }
 
-  #watchStart(deploymentId: string): Promise<string | undefined> {
-    const { promise, resolve } = Promise.withResolvers<string | undefined>();
-    this.#starts.set(deploymentId, { starting: { swappedMs: this.#options.clock.monotonicMs() }, end: resolve });
+  #watchStart(deploymentId: string, after: StopKind): Promise<StartEnd> {
+    const { promise, resolve } = Promise.withResolvers<StartEnd>();
+    this.#starts.set(deploymentId, { after, starting: { beganMs: this.#options.clock.monotonicMs() }, end: resolve });
     return promise;
   }
 
@@ -115,7 +117,7 @@ export class RequestedTransfers {
   }
 
   /**
-   * Judges the deployments that are starting on swapped data, and runs the step of a transfer if one is waiting.
+   * Judges the deployments that are starting after a transfer, and runs the step of a transfer if one is waiting.
    *
    * @param viewOf Describes the containers that a deployment has in service
    * @returns whether containers may have changed
@@ -145,16 +147,17 @@ export class RequestedTransfers {
 
   #judge(deploymentId: string, start: WatchedStart, view: Pick<DeploymentView, "error" | "phase">): void {
     const { clock, lookAgainIn, provenMs, restarts } = this.#options;
-    const outcome = swapOutcome(start.starting, view, provenMs, clock.monotonicMs());
+    const isSwap = start.after === "swap";
+    const outcome = startOutcome(start.starting, view, isSwap ? provenMs : 0, clock.monotonicMs());
     if (outcome.kind === "starting") {
       start.starting = outcome.starting;
       lookAgainIn(CONTAINER_LOOK_MS);
       return;
     }
     // The stop has started the soak over already, but a long job may have used up the time since.
-    restarts.noteExcusedExit(deploymentId);
+    if (isSwap) restarts.noteExcusedExit(deploymentId);
     this.#starts.delete(deploymentId);
-    start.end(outcome.problem);
+    start.end(outcome.end);
   }
 
   #stateOf({ slots, trials }: PassPlan): DeviceState {
@@ -181,7 +184,9 @@ export class RequestedTransfers {
     if (isExpired) await this.#tryInLoop(TIDY_FAILED, () => transfers.expire());
   }
 
-  #tidy(): Promise<void> {
+  #endTransfer(): Promise<void> {
+    // A start on swapped data is followed to its end, because that end starts the soak over.
+    for (const [id, { after }] of this.#starts) if (after === "export") this.#starts.delete(id);
     return this.#options.engine.transfers.tidy().catch((error) => this.#logFailure(TIDY_FAILED, error));
   }
 

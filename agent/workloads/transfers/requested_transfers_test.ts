@@ -160,7 +160,7 @@ test("an export copies while the containers stand, sends while they run, and is 
   link.resolve();
   assertEquals(await exporting, undefined);
   await world.clock.advance(60_000);
-  assertEquals(device.reports.map(({ step }) => step), ["planned", "copying", "sending"]);
+  assertEquals(device.reports.map(({ step }) => step), ["planned", "copying", "sending", "ended"]);
   assertEquals(device.reports[0]?.plan?.volumes, ["rows", "dumps", "site"]);
   assertEquals(device.reports[0]?.plan?.leftOut.at(-1), "the bind mount /srv/photos of api");
   assertEquals(startsOf(world), ["start web-1.db", "start web-1.api"]);

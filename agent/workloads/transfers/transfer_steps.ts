@@ -20,10 +20,19 @@ import type { ContainerEngine } from "../../podman/port.ts";
 import type { LocalCopy, VolumeSwap } from "../../podman/transfer_port.ts";
 import type { ContainerSurvey } from "../observe/container_survey.ts";
 import { namedVolumesOf } from "../plan/deployment_record.ts";
+import type { Restarted } from "../plan/plan_restart.ts";
 import type { RestartOptions } from "../remedies/apply_restart.ts";
 import { leftOutOf } from "./left_out.ts";
 import type { LoopTurns } from "./loop_turns.ts";
-import { type DeviceState, planExport, planSwap, type TransferPlan, TransferRefusal } from "./plan_transfer.ts";
+import {
+  type DeviceState,
+  planExport,
+  planSwap,
+  type TransferPlan,
+  TransferRefusal,
+  writesTo,
+} from "./plan_transfer.ts";
+import type { StartEnd } from "./start_outcome.ts";
 import { requireUnused, whileStopped } from "./while_stopped.ts";
 
 /** The longest local copy, in ms. The application is down meanwhile, although its status says `ready`. */
@@ -32,6 +41,8 @@ export const COPY_MAX_MS = 5 * 60_000;
 export const PLAN_WAIT_MS = 30_000;
 /** How long it waits afterwards, in ms. A refusal could waste an upload of hours. */
 const STOP_WAIT_MS = 5 * 60_000;
+/** How long an export that has sent its archive still waits for the deployment to be ready, in ms. */
+export const READY_WAIT_MS = 2 * 60_000;
 
 const COPY_TOO_LONG = `the copy took over ${COPY_MAX_MS / 60_000} minutes, so the application was started again; ` +
   "export fewer volumes with --volume, or fetch a dump of the running application with 'fleetctl exec'";
@@ -49,6 +60,8 @@ export interface TransferClient {
   receive(): AsyncIterable<Uint8Array>;
 }
 
+export type StopKind = "export" | "swap";
+
 /** What a pass of the workload loop hands to a transfer. */
 export interface TransferPass {
   readonly state: DeviceState;
@@ -62,8 +75,15 @@ export interface TransferParts {
   readonly turns: Pick<LoopTurns<TransferPass>, "take">;
   readonly clock: Clock;
   readonly serverNowMs: () => number;
-  /** Called in the pass that has swapped a deployment's data. Resolves with the problem, if it does not come up. */
-  readonly watchStart: (deploymentId: string) => Promise<string | undefined>;
+  /** Called in the pass that has stopped a deployment. Resolves when the deployment has come up, or has failed to. */
+  readonly watchStart: (deploymentId: string, after: StopKind) => Promise<StartEnd>;
+}
+
+/** What has come of stopping a deployment for a step. */
+interface Stop extends Pick<VolumeReport, "stoppedMs"> {
+  readonly killed: readonly Restarted[];
+  /** The transfer's last report. The pass with the stop must not wait for it, because only later passes can tell. */
+  readonly ended: Promise<VolumeReport>;
 }
 
 /** An import or an undo, as far as the two are alike. */
@@ -83,7 +103,7 @@ export async function runExport(request: ExportRequest, client: TransferClient, 
   if (client.isDryRun) return;
 
   const sizes = await transfers.beginExport(volumes, signal);
-  const stoppedMs = await turns.take(STOP_WAIT_MS, signal, async ({ options, state }) => {
+  const { ended, killed, stoppedMs } = await turns.take(STOP_WAIT_MS, signal, async ({ options, state }) => {
     const current = planExport({ ...request, only: volumes }, state);
     await requireUnused(transfers, volumes, current.stopped);
     client.report({ step: "copying" });
@@ -91,11 +111,21 @@ export async function runExport(request: ExportRequest, client: TransferClient, 
     const index = { schema: ARCHIVE_SCHEMA, device: deviceId, deployment: request.deployment, exportedAt };
     const copy = () =>
       withinCopyLimit(clock, signal, (limited) => transfers.copy({ ...index, volumes: sizes }, limited));
-    return await stopFor("export", current, options, clock, copy);
+    return await stopFor("export", current, options, parts, copy);
   });
   const { content, sizeBytes } = await transfers.openCopy();
-  client.report(defined({ step: "sending" as const, tarBytes: sizeBytes, stoppedMs }));
+  const writers = killed.filter(({ slot }) => writesTo(slot.wanted, volumes)).map(({ name }) => name);
+  const sending = defined({ step: "sending" as const, tarBytes: sizeBytes, stoppedMs });
+  client.report(writers.length === 0 ? sending : { ...sending, killed: writers });
   await client.send(content);
+  client.report(await withinReadyWait(clock, signal, ended));
+}
+
+async function withinReadyWait(clock: Clock, signal: AbortSignal, ended: Promise<VolumeReport>): Promise<VolumeReport> {
+  const waited = new AbortController();
+  const late = pause(clock, READY_WAIT_MS, AbortSignal.any([signal, waited.signal]))
+    .then((): VolumeReport => ({ step: "ended", problem: "it is still starting" }));
+  return await Promise.race([ended, late]).finally(() => waited.abort());
 }
 
 export function runImport(request: ImportRequest, client: TransferClient, parts: TransferParts): Promise<void> {
@@ -122,7 +152,7 @@ export function runUndo(client: TransferClient, parts: TransferParts): Promise<v
 
 async function replace(replacement: Replacement, client: TransferClient, parts: TransferParts): Promise<void> {
   const { deployment, volumes } = replacement;
-  const { clock, engine: { transfers }, turns } = parts;
+  const { engine: { transfers }, turns } = parts;
   const { signal } = client;
   const plan = await turns.take(PLAN_WAIT_MS, signal, async ({ state }) => planSwap(deployment, volumes, state));
   await requireUnused(transfers, volumes, plan.stopped);
@@ -130,20 +160,19 @@ async function replace(replacement: Replacement, client: TransferClient, parts: 
   if (client.isDryRun) return;
 
   await replacement.stage();
-  const { started } = await turns.take(STOP_WAIT_MS, signal, async ({ options, state }) => {
+  const { ended } = await turns.take(STOP_WAIT_MS, signal, async ({ options, state }) => {
     // Hours may have passed, in which the deployment has arrived or changed.
     const current = planSwap(deployment, volumes, state);
     await requireUnused(transfers, volumes, current.stopped);
     await transfers.prepareSwap(swapOf(replacement, transfers.previous, parts.serverNowMs()));
     signal.throwIfAborted();
     client.report({ step: "swapping" });
-    const stoppedMs = await stopFor("swap", current, options, clock, () => transfers.swap());
-    client.report(defined({ step: "starting" as const, stoppedMs }));
-    // The promise is wrapped, because this pass must not wait for what only later passes can find out.
-    return { started: current.record && parts.watchStart(current.record.deploymentId) };
+    const stop = await stopFor("swap", current, options, parts, () => transfers.swap());
+    client.report(defined({ step: "starting" as const, stoppedMs: stop.stoppedMs }));
+    return stop;
   });
-  await untilAborted(Promise.resolve(started), signal);
-  client.report(defined({ step: "ended" as const, problem: await started }));
+  await untilAborted(ended, signal);
+  client.report(await ended);
 }
 
 function swapOf(replacement: Replacement, previous: PreviousContent | undefined, nowMs: number): VolumeSwap {
@@ -154,18 +183,27 @@ function swapOf(replacement: Replacement, previous: PreviousContent | undefined,
   return { source: "archive", displaced, keepsPrevious: previous?.sha256 === sha256 };
 }
 
-/** Runs a step with the plan's containers stopped. Returns how long that took in ms, if there are any. */
+/** Runs a step with the plan's containers stopped, and begins to watch their start. */
 async function stopFor(
-  kind: "export" | "swap",
+  kind: StopKind,
   plan: TransferPlan,
   options: RestartOptions,
-  clock: Clock,
+  { clock, watchStart }: TransferParts,
   step: () => Promise<void>,
-): Promise<number | undefined> {
-  const startedMs = clock.monotonicMs();
-  const { admitted } = await options.gate.run(() => whileStopped(kind, plan, options, step));
+): Promise<Stop> {
+  const beganMs = clock.monotonicMs();
+  let killed: readonly Restarted[] = [];
+  const { admitted } = await options.gate.run(async () =>
+    void (killed = await whileStopped(kind, plan, options, step))
+  );
   if (!admitted) throw new TransferRefusal("Busy", "its agent is stopping");
-  return plan.stopped.length === 0 ? undefined : Math.round(clock.monotonicMs() - startedMs);
+  const until = (endMs: number) => plan.stopped.length === 0 ? undefined : Math.round(endMs - beganMs);
+  const reportOf = (end: StartEnd) => "problem" in end ? end : defined({ downMs: until(end.readySinceMs) });
+  const started = plan.record === undefined
+    ? Promise.resolve({})
+    : watchStart(plan.record.deploymentId, kind).then(reportOf);
+  const ended = started.then((end): VolumeReport => ({ step: "ended", ...end }));
+  return defined({ killed, ended, stoppedMs: until(clock.monotonicMs()) });
 }
 
 /** Unlike `withDeadline()`, this waits until the copy has really ended, because the application starts afterwards. */

@@ -7,8 +7,8 @@ import type { Command } from "commander";
 import { volumeName } from "../../../contracts/containers/podman_workload.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
-import type { ExportRequest, VolumePlan } from "../../../contracts/support/volume_transfers.ts";
-import { age, byteSize, duration, joined } from "../../../fleet/display/format.ts";
+import type { ExportRequest, VolumePlan, VolumeReport } from "../../../contracts/support/volume_transfers.ts";
+import { age, byteSize, joined } from "../../../fleet/display/format.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import type { Stream } from "../../../lib/bus/stream/stream.ts";
 import { systemClock } from "../../../lib/deadline.ts";
@@ -16,12 +16,13 @@ import type { WritableFile } from "../../../lib/durable/file_system.ts";
 import { printable } from "../../../lib/printable.ts";
 import { collect, decodeArgument, parseResourceName } from "../../arguments.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
+import { EXIT } from "../../errors.ts";
 import { note, type ProgressReporter, say, type Terminal } from "../../render/terminal.ts";
 import { type CommandRunner, requireActiveStore } from "../../runner.ts";
-import { checkTarget, writeArchive } from "../../volumes/archive_file.ts";
+import { checkTarget, pathAfterKill, writeArchive } from "../../volumes/archive_file.ts";
 import { exportEffect, exportRequest, leftOutOf, type Manifest } from "../../volumes/export_plan.ts";
 import { inspectArchive } from "../../volumes/inspect_archive.ts";
-import { bytesOfTotal, withTerminalProgress } from "../../volumes/progress.ts";
+import { bytesOfTotal, downtimeLine, withTerminalProgress } from "../../volumes/progress.ts";
 import { planAfterRemoval } from "../../volumes/retired_device.ts";
 import { readSoakLeftMs } from "../../volumes/soak.ts";
 import { readData, readPlan, readUntil, requestPlan, requireTransfers } from "../../volumes/transfer.ts";
@@ -31,6 +32,7 @@ const HELP = `
 The device stops the deployment, copies its named volumes to its own disk, starts the deployment again, and
 only then sends the copy. Root on the device must first allow this, with 'install.sh --allow-exec'.
 The file is a gzipped tar, and appears only when it is complete. Bind mounts are left out.
+If the stop kills a container that writes to the volumes, the command replaces no file, and exits with ${EXIT.killed}.
 
 Examples:
   fleetctl volume export device-1 web -o web.tgz                all named volumes of the deployment
@@ -51,8 +53,10 @@ interface ExportOptions extends ExportFlags {
 
 interface Exported {
   readonly plan: VolumePlan;
+  readonly path: string;
   readonly sizeBytes: number;
-  readonly stoppedMs: number | undefined;
+  /** The fields of the device's reports from `sending` on. */
+  readonly reported: VolumeReport;
 }
 
 export function addVolumeExport(volume: Command, runner: CommandRunner): void {
@@ -87,7 +91,9 @@ async function exportCommand(options: ExportOptions, runner: CommandRunner): Pro
       client.withStream({ volumes: { export: request } }, (stream) => receive(stream, options, state, report));
     return await recordTransfer(event, state, () => withTerminalProgress(terminal, "exporting", follow));
   });
-  if (exported !== undefined) await printResult(exported, options, terminal);
+  if (exported === undefined) return;
+  await printResult(exported, options, terminal);
+  if (exported.reported.killed !== undefined) runner.exitCode = EXIT.killed;
 }
 
 /** Checks that the export can be made, says what it leaves out, and asks for confirmation. Returns the request. */
@@ -146,28 +152,36 @@ async function receive(
 ): Promise<Exported> {
   const plan = await readPlan(stream);
   report("the device is copying");
-  const { stoppedMs, tarBytes } = await readUntil("sending", stream);
+  let reported = await readUntil("sending", stream);
+  const { killed, tarBytes } = reported;
+  state.remark = killed && `killed ${killed.join(", ")}`;
+  const path = killed === undefined ? output : await pathAfterKill(output, systemClock.nowMs());
   async function* writtenTo(file: WritableFile) {
-    for await (const chunk of readData(stream)) {
+    for await (const chunk of readData(stream, (later) => reported = { ...reported, ...later })) {
       await file.write(chunk);
       yield chunk;
     }
   }
-  const { sizeBytes } = await writeArchive(output, (file) =>
+  const { sizeBytes } = await writeArchive(path, (file) =>
     inspectArchive(writtenTo(file), {
       what: `accept the archive that ${deviceId} has sent`,
       onProgress: (doneBytes) => report(`received ${bytesOfTotal(doneBytes, tarBytes)}`),
     }));
   state.isDone = true;
-  return { plan, sizeBytes, stoppedMs };
+  return { plan, path, sizeBytes, reported };
 }
 
 async function printResult(
-  { plan, sizeBytes, stoppedMs }: Exported,
-  { deployment, deviceId, output }: ExportOptions,
+  { path, plan, reported, sizeBytes }: Exported,
+  { deployment, deviceId }: ExportOptions,
   terminal: Terminal,
 ): Promise<void> {
-  const volumes = plan.volumes.join(", ");
-  await say(terminal, `exported ${volumes} from ${deviceId} to ${printable(output)} (${byteSize(sizeBytes)})\n`);
-  if (stoppedMs !== undefined) await say(terminal, `${deployment} was stopped for ${duration(stoppedMs)}\n`);
+  const done = `exported ${plan.volumes.join(", ")} from ${deviceId} to ${printable(path)} (${byteSize(sizeBytes)})`;
+  await say(terminal, `${done}\n${downtimeLine(deployment, reported)}`);
+  for (const name of reported.killed ?? []) {
+    const loss = "what it had not saved is missing from the archive and from the device; raise its stopTimeoutSeconds";
+    await note(terminal, `${deployment}/${name} on ${deviceId} did not stop in time and was killed, so ${loss}`);
+  }
+  if (reported.problem === undefined) return;
+  await note(terminal, `warning: ${deployment} on ${deviceId} is not ready after the export: ${reported.problem}`);
 }

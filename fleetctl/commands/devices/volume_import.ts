@@ -14,7 +14,7 @@ import {
   type VolumeReport,
   type VolumeRequest,
 } from "../../../contracts/support/volume_transfers.ts";
-import { byteSize, duration } from "../../../fleet/display/format.ts";
+import { byteSize } from "../../../fleet/display/format.ts";
 import { type Stream, StreamEnded } from "../../../lib/bus/stream/stream.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { parseResourceName } from "../../arguments.ts";
@@ -29,7 +29,7 @@ import { note, type ProgressReporter, say } from "../../render/terminal.ts";
 import type { CommandRunner } from "../../runner.ts";
 import { readArchive } from "../../volumes/archive_file.ts";
 import { inspectArchive } from "../../volumes/inspect_archive.ts";
-import { bytesOfTotal, withTerminalProgress } from "../../volumes/progress.ts";
+import { bytesOfTotal, type Downtime, downtimeLine, withTerminalProgress } from "../../volumes/progress.ts";
 import { archiveOrigin, importRequest, reviewImport, reviewUndo, type SwapReview } from "../../volumes/swap_plan.ts";
 import { readEnd, readPlan, readUntil, requestPlan, requireTransfers } from "../../volumes/transfer.ts";
 import { type TransferState, withSupportConnection } from "./support_session.ts";
@@ -65,11 +65,6 @@ interface Swap {
   send(stream: Stream, report: ProgressReporter): Promise<void>;
   /** Says what has been done, for the output. */
   done(plan: VolumePlan): string;
-}
-
-/** What `fleetctl` knows of a swap. It outlives the stream, so that an interrupted command can still report it. */
-interface SwapState extends TransferState {
-  stoppedMs?: number | undefined;
 }
 
 export function addVolumeImport(volume: Command, runner: CommandRunner): void {
@@ -130,7 +125,7 @@ function undoOn(deviceId: string): Swap {
 async function swapCommand(swap: Swap, options: ImportOptions, runner: CommandRunner): Promise<void> {
   const { terminal } = runner.world;
   const { deviceId } = options;
-  const state: SwapState = { isDone: false };
+  const state: TransferState = { isDone: false };
   const outcome = await withSupportConnection(runner, { deviceId, what: swap.what }, async (connection) => {
     const { client, recordTransfer } = connection;
     await requireTransfers(client);
@@ -153,11 +148,8 @@ async function swapCommand(swap: Swap, options: ImportOptions, runner: CommandRu
   });
   if (outcome === undefined) return;
 
-  const { plan, problem } = outcome;
-  await say(terminal, `${swap.done(plan)}\n`);
-  if (plan.deployment !== undefined && state.stoppedMs !== undefined) {
-    await say(terminal, `${plan.deployment} was stopped for ${duration(state.stoppedMs)}\n`);
-  }
+  const { downtime, plan, problem } = outcome;
+  await say(terminal, `${swap.done(plan)}\n${downtimeLine(plan.deployment ?? "the deployment", downtime)}`);
   if (problem === undefined) return;
   const failure = new FleetError(`Cannot start ${plan.deployment ?? "the deployment"} with this data: ${problem}`, {
     code: "E_SUPPORT",
@@ -166,23 +158,24 @@ async function swapCommand(swap: Swap, options: ImportOptions, runner: CommandRu
 }
 
 /** Follows a swap on its stream to the end, and keeps `state` up to date. */
-async function followSwap(stream: Stream, swap: Swap, state: SwapState, report: ProgressReporter) {
+async function followSwap(stream: Stream, swap: Swap, state: TransferState, report: ProgressReporter) {
   // An undo needs no data, so the device can begin it before its first report has arrived.
   if (swap.request.undo) state.isDone = "unknown";
   let hasBegun = false;
+  let downtime: Downtime = {};
   try {
     const plan = await readPlan(stream);
     await swap.send(stream, report);
     state.isDone = "unknown";
-    const { problem } = await readUntil("ended", stream, ({ step, stoppedMs }) => {
+    const { problem } = await readUntil("ended", stream, ({ step, ...more }) => {
       hasBegun ||= step === "swapping";
       if (step === "starting" || step === "ended") state.isDone = true;
-      state.stoppedMs ??= stoppedMs;
+      downtime = { ...downtime, ...more };
       report(STEP_TEXTS[step] ?? "");
     });
     if (problem !== undefined) state.remark = "the deployment did not start with this data";
     await readEnd(stream);
-    return { plan, problem };
+    return { downtime, plan, problem };
   } catch (error) {
     if (!hasBegun && isRefusal(error)) state.isDone = false;
     throw error;
@@ -196,7 +189,7 @@ function isRefusal(error: unknown): boolean {
 }
 
 /** Says what has become of the volumes when a command ends early. Undefined if they are as they were. */
-function unfinishedText(deviceId: string, { isDone }: SwapState): string | undefined {
+function unfinishedText(deviceId: string, { isDone }: TransferState): string | undefined {
   if (isDone === false) return undefined;
   if (isDone === true) {
     return `${deviceId} has swapped the volumes, and starts the deployment by itself; ` +

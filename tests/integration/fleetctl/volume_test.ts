@@ -79,7 +79,7 @@ Deno.test("an export writes a private file, says what it holds and leaves out, a
 
   const { code, out } = await run(`volume export d1 web -o ${file}`);
   assertEquals(code, EXIT.ok);
-  assertMatch(out, /^exported data from d1 to \S+web\.tgz \(58\d\.\d KiB\)\nweb was stopped for 1\.2s\n$/);
+  assertMatch(out, /^exported data from d1 to \S+web\.tgz \(58\d\.\d KiB\)\nweb was stopped for 3\.4s\n$/);
   assertEquals(device.transfers, [{ export: { deployment: "web", declared: ["data"] } }]);
   assertEquals([files(), ((await Deno.stat(file)).mode ?? 0) & 0o777], [["web.tgz"], 0o600]);
   assertEquals(await Deno.readFile(file), new Uint8Array(ARCHIVE));
@@ -88,6 +88,36 @@ Deno.test("an export writes a private file, says what it holds and leaves out, a
   await run(`volume export d1 web -o ${file}`, terminal);
   assertMatch(terminal.questions.join(), /and replace \S+web\.tgz/);
   assertMatch((await run("describe device d1")).out, /VolumeExport \(done\) +web; 2 times since/);
+});
+
+Deno.test("an export that has killed a container names it, replaces no file, and has its own exit code", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { device, file, files, folder, run } = await openFleet(stack);
+  device.archive = ARCHIVE;
+  device.killed = ["app"];
+  const first = await run(`volume export d1 web -o ${file}`);
+  assertEquals([first.code, files()], [EXIT.killed, ["web.tgz"]]);
+  assertMatch(first.err, /^fleetctl: web\/app on d1 did not stop in time and was killed, .* stopTimeoutSeconds\n$/);
+
+  await Deno.writeTextFile(file, "yesterday");
+  const { code, out } = await run(`volume export d1 web -o ${file}`);
+  const [beside] = /web\.killed-\d{8}T\d{6}Z\.tgz/.exec(out) ?? [];
+  assertEquals([code, await Deno.readTextFile(file)], [EXIT.killed, "yesterday"]);
+  assertEquals(await Deno.readFile(`${folder}/${beside}`), new Uint8Array(ARCHIVE));
+  assertMatch((await run("describe device d1")).out, /VolumeExport \(done\) +web; killed app; 2 times/);
+});
+
+Deno.test("an export says so if the deployment is not ready afterwards", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { device, file, run } = await openFleet(stack);
+  device.archive = ARCHIVE;
+  device.problem = "it is still starting";
+  const { code, err, out } = await run(`volume export d1 web -o ${file}`);
+  assertEquals([code, err], [
+    EXIT.ok,
+    "fleetctl: warning: web on d1 is not ready after the export: it is still starting\n",
+  ]);
+  assertMatch(out, /\nweb was stopped for at least 1\.2s\n$/);
 });
 
 Deno.test("an export needs neither a workload on the device nor a manifest", async () => {
@@ -230,7 +260,7 @@ Deno.test("an import says what it replaces, needs a confirmation, and sends the 
   assertEquals(device.transfers, []);
 
   const { code, out } = await run(line, answering(true));
-  assertEquals([code, out], [EXIT.ok, "imported data into d1\nweb was stopped for 1.2s\n"]);
+  assertEquals([code, out], [EXIT.ok, "imported data into d1\nweb was stopped for 3.4s\n"]);
   // The archive's index claims 4,096 bytes in 2 files.
   const sizes = { dataBytes: 149 * 4_096, files: 4, sizeBytes: ARCHIVE.length };
   assertEquals(device.transfers, [{ import: { deployment: "web", volumes: ["data"], ...sizes, sha256: SHA256 } }]);
