@@ -21,7 +21,7 @@ import { type Files, siteWith } from "../../../testing/samples/checkout_samples.
 import { entryOf } from "../../../testing/samples/workload_samples.ts";
 import { engineError } from "../../podman/engine_error.ts";
 import { WATCH_MS } from "../plan/deployment_record.ts";
-import { COPY_MAX_MS } from "./transfer_steps.ts";
+import { COPY_MAX_MS, READY_WAIT_MS } from "./transfer_steps.ts";
 
 const named = (source: string) => ({ type: "named" as const, source, target: `/${source}` });
 const after = (name: string, condition: "started" | "completed") => ({ name, condition });
@@ -197,6 +197,45 @@ test(
     await device.isBack();
   },
 );
+
+test("an export names the killed containers that write to its volumes, and no others", async (device, world) => {
+  world.engine.stopMsOf = () => Infinity;
+  for (
+    const [only, killed] of [[["rows", "site"], ["api", "db"]], [["rows"], ["db"]], [["dumps"], undefined]] as const
+  ) {
+    assertEquals(await device.run({ export: { ...EXPORT.export, only: [...only] } }), undefined);
+    assertEquals(device.reports.find(({ step }) => step === "sending")?.killed, killed && [...killed]);
+  }
+});
+
+test("a transfer's downtime lasts until the last container is up again", async (device, world) => {
+  for (const request of [EXPORT, device.importRequest()]) {
+    world.engine.stopMsOf = () => 4_000;
+    device.at("start web-1.api", () => world.clock.sleep(20_000));
+    assertEquals(await device.run(request), undefined);
+    assertEquals(device.reports.find(({ stoppedMs }) => stoppedMs)?.stoppedMs, 8_000);
+    const downMs = device.reports.at(-1)?.downMs ?? 0;
+    assert(downMs >= 28_000 && downMs < 32_000, `${downMs} ms`);
+  }
+});
+
+test("an export ends although the deployment does not come up again", async (device, world) => {
+  device.at("start web-1.api", () => world.clock.sleep(2 * READY_WAIT_MS));
+  assertEquals(await device.run(EXPORT), "it is still starting");
+  await world.clock.advance(READY_WAIT_MS);
+});
+
+test("an export and an import wait out a stop of ten minutes", async (device, world) => {
+  const [db, ...others] = shop() as [WorkloadContainer];
+  await deploy(world, [{ ...db, stopTimeoutSeconds: 600 }, ...others]);
+  await world.clock.advance(WATCH_MS + 60_000);
+  world.engine.stopMsOf = ({ name }) => name === "web-1.db" ? 599_000 : 0;
+  for (const request of [EXPORT, device.importRequest()]) {
+    assertEquals(await device.run(request), undefined);
+    assert((device.reports.at(-1)?.downMs ?? 0) >= 599_000);
+    assertEquals(device.reports.filter(({ killed }) => killed), []);
+  }
+});
 
 test("a client that leaves during the copy ends it at once", async (device) => {
   device.at("copy", () => {
