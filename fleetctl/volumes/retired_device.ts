@@ -5,14 +5,15 @@
  * @module
  */
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { CONTAINER_STOP_MAX_S } from "../../contracts/core/limits.ts";
 import type { VolumePlan } from "../../contracts/support/volume_transfers.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { HintedError } from "../errors.ts";
 
 /** How long the operator may take to tell the device that it is retired, in ms. */
 export const REMOVAL_BEGINS_MS = 2 * 60_000;
-/** How long a removal may take, in ms: ten minutes for the long stop timeouts, and as much for the short ones. */
-export const REMOVAL_ENDS_MS = 20 * 60_000;
+/** How long a removal may take, in ms: the limit of a chain's long stop timeouts, and as much for its short ones. */
+export const REMOVAL_ENDS_MS = 2 * CONTAINER_STOP_MAX_S * 1_000;
 const POLL_MS = 2_000;
 
 interface RemovalWait {

@@ -171,7 +171,7 @@ test("an export copies while the containers stand, sends while they run, and is 
 
 test("an export starts an application again although a job that it awaits has failed", async (device, world) => {
   world.engine.exit(idOf(world, "migrate"), 3);
-  assertEquals(await device.run(EXPORT), undefined);
+  assertEquals(await device.run(EXPORT), "migrate: exited with code 3 and will not be restarted");
   await device.isBack();
   assertEquals(startsOf(world), ["start web-1.db", "start web-1.api"]);
 });
@@ -209,7 +209,7 @@ test("an export names the killed containers that write to its volumes, and no ot
 });
 
 test("a transfer's downtime lasts until the last container is up again", async (device, world) => {
-  for (const request of [EXPORT, device.importRequest()]) {
+  for (const request of [device.importRequest(), EXPORT]) {
     world.engine.stopMsOf = () => 4_000;
     device.at("start web-1.api", () => world.clock.sleep(20_000));
     assertEquals(await device.run(request), undefined);
@@ -230,7 +230,7 @@ test("an export and an import wait out a stop of ten minutes", async (device, wo
   await deploy(world, [{ ...db, stopTimeoutSeconds: 600 }, ...others]);
   await world.clock.advance(WATCH_MS + 60_000);
   world.engine.stopMsOf = ({ name }) => name === "web-1.db" ? 599_000 : 0;
-  for (const request of [EXPORT, device.importRequest()]) {
+  for (const request of [device.importRequest(), EXPORT]) {
     assertEquals(await device.run(request), undefined);
     assert((device.reports.at(-1)?.downMs ?? 0) >= 599_000);
     assertEquals(device.reports.filter(({ killed }) => killed), []);
