@@ -105,6 +105,7 @@ export type WaveStatus = {
 export const AWAITED_REASONS = [
   "CanariesAway",
   "CanariesOffInWindow",
+  "FirstHealthCheck",
   "Soak",
   "NextWave",
   "Window",
@@ -264,6 +265,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   attempted: list(sha256Hex, ROLLOUT_IDENTITIES_MAX),
   proceededAt: optional(instant),
   doubtedAt: optional(instant),
+  awaitsOverdue: optional(flag),
   content: optional(object({ name: shortText, since: optional(instant) })),
   inheritedHold: optional(shortText),
   stableAt: optional(instant),
@@ -314,6 +316,11 @@ export type RolloutRecord = {
    * the change while this field is set.
    */
   readonly doubtedAt?: string;
+  /**
+   * Set while so many devices are overdue with their first health check that their failure would apply the brake. No
+   * further device starts the change meanwhile.
+   */
+  readonly awaitsOverdue?: boolean;
   /**
    * Names what is being rolled out, and says since when the devices' attempts count against it. A retry changes
    * neither.

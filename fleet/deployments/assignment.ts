@@ -19,6 +19,7 @@
  *
  * @module
  */
+import { rollsBack } from "../../contracts/containers/container_content.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import {
   type DeviceEntry,
@@ -37,8 +38,8 @@ import { latestLogins, namedBy, type ValueSource } from "../secrets/device_value
 import { isFailing, isSuspectUnstable, nextSuspect, suspectOf } from "./blame.ts";
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
 import { isUnhealthy } from "./health.ts";
-import { ranWell } from "./ran_well.ts";
-import { changedAtMs, hasAnswered, type Report, reportedVersion, valuesMayFix } from "./reports.ts";
+import { goesBack, ranWell } from "./ran_well.ts";
+import { changedAtMs, entryState, hasAnswered, type Report, reportedVersion, valuesMayFix } from "./reports.ts";
 import {
   deploymentChange,
   isStableVersion,
@@ -197,12 +198,20 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Assignme
   const hasVersion = entry !== undefined && entry.version === present.version && hasAnswered(entry, report);
   if (hasVersion && !isOnline) return undefined;
 
-  const put = withWorkload(deployment, view, present);
+  const put = withWorkload(deployment, view, endsMigration(deployment, view) ? { ...present, isUndo: true } : present);
   if (bringsUntriedValues(deployment, view)) return workloadWithUntriedValues(deployment, view, put);
   const isSafe = isOnline || isStableVersion(deployment) || couldWithdraw(deployment, view, put);
   if (!isSafe) return undefined;
   if (reportedUntriedValues(deployment, view) !== undefined) return workloadKeepingUntriedValues(deployment, view, put);
   return { put, reliesOn: ["version", "open"] };
+}
+
+/** Whether the spec undoes a change for whose data migration the device may be waiting. */
+function endsMigration(deployment: StagedDeployment, view: WorkloadView): boolean {
+  const { entry, report } = view;
+  if (entry === undefined || entryState(entry, report) === "ready") return false;
+  const { podmanV0, rollBack } = entry.document;
+  return !rollsBack(podmanV0, rollBack) && goesBack(deployment, view, deploymentChange(deployment.resource).content);
 }
 
 /** Whether the spec's workload in `put` is new to the device, and not stable either. */

@@ -6,7 +6,7 @@
  */
 import { isUnstable } from "./blame.ts";
 import { entryState } from "./reports.ts";
-import type { StagedDeployment, WorkloadView } from "./staged_deployment.ts";
+import { deploymentChange, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 
 /** The digests of a workload (`version`), and of the secrets and labels that it uses (`values`). */
 export interface WorkloadDigests {
@@ -42,4 +42,21 @@ export function ranWell(deployment: StagedDeployment, view: WorkloadView): reado
   // because a container is also ready in the seconds before it crashes.
   const isProven = !isUnstable(deployment, view, "version") && !isUnstable(deployment, view, "values");
   return state === "ready" && isProven ? [name, ...others] : entry.ranWell;
+}
+
+/**
+ * Whether installing `version` would take this device back to an earlier stable version.
+ *
+ * A stable version can also be a step forward. For example, devices in another time zone get their change window first,
+ * and the new version becomes stable there before this device has installed it.
+ */
+export function goesBack(deployment: StagedDeployment, view: WorkloadView, version: string): boolean {
+  const { resource, stable, workloadGeneration } = deployment;
+  const { entry } = view;
+  const at = stable.findIndex(({ digest }) => digest === version);
+  const known = stable[at];
+  if (known === undefined || entry === undefined || version !== deploymentChange(resource).content) return false;
+  if (stable.slice(at).some(({ digest }) => digest === entry.version)) return false;
+  const hasRunIt = ranWell(deployment, view).some((name) => name.startsWith(version));
+  return hasRunIt || known.generation < Math.min(entry.generation, workloadGeneration);
 }

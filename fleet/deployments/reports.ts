@@ -20,7 +20,7 @@ export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
 export interface Report extends
   Pick<
     DeploymentStatus,
-    "download" | "failedContainer" | "healthy" | "missed" | "restartedAfterRollback" | "serving"
+    "download" | "failedContainer" | "healthy" | "missed" | "overdue" | "restartedAfterRollback" | "serving"
   > {
   /** The generation of the desired state that this report describes. Absent if the device cannot read that state. */
   readonly generation?: number;
@@ -73,6 +73,7 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
     failedContainer: status.failedContainer,
     comingBack: namesComingBack(status),
     hasFailedRerun: status.failedRerun !== undefined || undefined,
+    overdue: status.overdue,
     restartedAfterRollback: status.restartedAfterRollback,
     editSavedAtMs: editSavedAtMs(status, receivedAtMs),
     serving: status.serving,

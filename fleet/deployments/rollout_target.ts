@@ -12,7 +12,7 @@ import { type PriorState, type Process, silenceOf, type Target } from "../rollou
 import { faultOf, isFailing, isSuspectUnstable, isUnstable, suspectOf } from "./blame.ts";
 import { reportedEntry } from "./entries.ts";
 import { parseContentName, ranWell } from "./ran_well.ts";
-import { changedAtMs, entryState, failingSinceMs, hasCrashed } from "./reports.ts";
+import { changedAtMs, entryState, failingSinceMs, hasAnswered, hasCrashed } from "./reports.ts";
 import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 import { canWithdraw, isEntryUndelivered } from "./withdrawal.ts";
 
@@ -57,6 +57,7 @@ export function targetOf(deployment: StagedDeployment, view: WorkloadView, progr
     problem: hasFailed ? problemOf(view, part) : undefined,
     fault: hasFailed ? faultOf(deployment, view, part) : undefined,
     hasRestarted: report?.reason === "ContainerRestarts" || report?.restartedAfterRollback === true,
+    isOverdue: stage === "underWay" && isOverdue(deployment, view, part),
     prior: priorStateOf(deployment, view, progress),
     cohort,
     labels: labelsOf(view, part),
@@ -89,6 +90,12 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
   // it never received the change, and the change can still be withdrawn.
   if (device.status?.liveness === "Online") return "due";
   return isEntryUndelivered(view) && canWithdraw(deployment, view) ? "due" : "underWay";
+}
+
+/** Whether the device waits for an overdue container, whose failure would count against this part. */
+function isOverdue(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part): boolean {
+  if (!report?.overdue || entry === undefined) return false;
+  return hasAnswered(entry, report) && suspectOf(deployment, entry) === part;
 }
 
 function problemOf({ report }: WorkloadView, part: Part): string | undefined {

@@ -56,6 +56,7 @@ function subjectOf({ devices = 0, reason }: Awaited): string {
   const subjects: Readonly<Record<string, string>> = {
     CanariesAway: `${canaries} offline or on hold`,
     CanariesOffInWindow: `${canaries} off during the window`,
+    FirstHealthCheck: `the overdue health check of ${some}`,
     Soak: "the soak",
     NextWave: "the pause before the next wave",
     Window: "the change window",

@@ -51,6 +51,8 @@ export interface Analysis {
    * general outage rather than a bad change.
    */
   readonly isOutage: boolean;
+  /** Set if the failure of the overdue devices would apply the brake. The record stores it. */
+  readonly awaitsOverdue?: true | undefined;
 }
 
 type Verdict = Pick<Analysis, "doubtedAt" | "dying" | "problem">;
@@ -87,7 +89,12 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
     // shipping right after setup, so going offline is suspicious only in the middle of the install.
     const lost = silentAmong(changed, record, facts).filter(([, { stage }]) => stage === "underWay");
     const { doubtedAt, problem } = judgeSilence(lost, comparison, record, facts) ?? {};
-    return { problem: problem ?? brakeProblem(changed, hasFailedByChange, record, facts), doubtedAt, isOutage: false };
+    return {
+      problem: problem ?? brakeProblem(changed, hasFailedByChange, record, facts),
+      doubtedAt,
+      isOutage: false,
+      awaitsOverdue: wouldBrake(changed, hasFailedByChange, record, facts),
+    };
   }
 
   const failed = changed.filter(([, target]) => hasFailedByChange(target));
@@ -117,6 +124,7 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
     crashes: crashes.length === 0 ? undefined : crashes,
     outageAt,
     isOutage,
+    awaitsOverdue: wouldBrake(changed, isFailure, record, facts),
   };
 }
 
@@ -246,6 +254,25 @@ function brakeProblem(
   const where = (cohort && ` on ${cohort}`) ?? (trait && ` with ${trait}`) ?? "";
   const message = `${hit} of ${size} finished ${attemptNoun}s${where} failed because of ${title}`;
   return problemOf("BrakeApplied", message, group);
+}
+
+/**
+ * Whether the brake would apply if the online devices that are overdue had failed. They may only be migrating data, so
+ * they hold nothing. But a bad version looks the same until their wait ends, and must not spread meanwhile.
+ */
+function wouldBrake(
+  changed: readonly Member[],
+  isFailure: (target: Target) => boolean,
+  record: RolloutRecord,
+  facts: RolloutFacts,
+): true | undefined {
+  const isCounted = ({ isOnline, isOverdue }: Target) => isOnline && isOverdue;
+  if (!changed.some(([, target]) => isCounted(target))) return undefined;
+  const asFailed = changed.map(([id, target]): Member => [
+    id,
+    isCounted(target) ? { ...target, stage: "failed", fault: "change" } : target,
+  ]);
+  return brakeProblem(asFailed, isFailure, record, facts) && true;
 }
 
 /**

@@ -51,6 +51,7 @@ export function gateOf(
     // repeatedly, and the status of every waiting device should not change each time.
     if (!isTurnOf(record, deviceId, skipsCanaries)) return "WaitingForCanaries";
     if (stops === "all" || stops === "waves") return "ReleaseHeld";
+    if (record.awaitsOverdue) return "WaitingForWave";
     if (!isPastWaves(record, cohort) && !admitted.has(deviceId)) return "WaitingForWave";
   }
   return maxInFlight === undefined || inFlight.has(deviceId) ? "open" : "Queued";

@@ -53,7 +53,7 @@ export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts
 export function nextRollout(stored: RolloutRecord, given: RolloutFacts): RolloutRecord {
   const isAccepted = stored.hold !== undefined && stored.hold.id === given.change.settings.acknowledgedHold;
   const before = isAccepted ? proceed(stored, given) : stored;
-  const { crashes, doubtedAt, dying, isOutage, outageAt, problem: harm } = analyze(before, given);
+  const { awaitsOverdue, crashes, doubtedAt, dying, isOutage, outageAt, problem: harm } = analyze(before, given);
   const facts = { ...given, soakMs: soakMsOf(given), isOutage };
 
   const [judged, problem] = judgeAttempts(before, facts);
@@ -63,7 +63,7 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
   // to count a day later, and the rollout would resume without a fix.
   const isLateHold = before.phase === "Succeeded" && hold !== undefined;
   const content = isLateHold ? judgedContent(facts.change, judgedSinceMs(before, facts.nowMs)) : judged.content;
-  const held = defined({ ...judged, hold, content, crashes, doubtedAt, dying, outageAt });
+  const held = defined({ ...judged, hold, content, awaitsOverdue, crashes, doubtedAt, dying, outageAt });
 
   const moved = nextPhase(withSoaking(held, facts), facts);
   const advanced = mayAdvance(moved) ? withSoaking({ ...moved, cohorts: advanceWaves(moved, facts) }, facts) : moved;
@@ -109,8 +109,9 @@ function withSoaking(record: RolloutRecord, facts: WaveFacts): RolloutRecord {
   return defined({ ...record, soaking: stillSoaking(record.cohorts ?? [], facts) || undefined });
 }
 
-function mayAdvance({ cohorts, doubtedAt, hold, phase }: RolloutRecord): boolean {
-  const isStopped = doubtedAt !== undefined || (hold !== undefined && holdRule(hold)?.stops !== "next");
+function mayAdvance({ awaitsOverdue, cohorts, doubtedAt, hold, phase }: RolloutRecord): boolean {
+  const isStopped = awaitsOverdue || doubtedAt !== undefined ||
+    (hold !== undefined && holdRule(hold)?.stops !== "next");
   return cohorts !== undefined && phase !== "Starting" && !isStopped;
 }
 

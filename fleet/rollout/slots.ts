@@ -39,10 +39,11 @@ export function assignSlots(record: RolloutRecord, { change: { settings }, targe
     const target = targets.get(id);
     return target !== undefined && slotOf(id) === "wants" ? gateOf(record, settings, id, target) : undefined;
   };
-  // A device keeps its `maxInFlight` slot while the rollout is held, because the device might have just begun to
+  // A device keeps its `maxInFlight` slot while the rollout is stopped, because the device might have just begun to
   // download.
   const keepsSlot = (id: string) =>
-    slotOf(id) === "uses" || ["open", "ReleaseHeld", "undecided"].includes(gateIfWanting(id) ?? "");
+    slotOf(id) === "uses" || record.awaitsOverdue && slotOf(id) === "wants" ||
+    ["open", "ReleaseHeld", "undecided"].includes(gateIfWanting(id) ?? "");
   const slots = new Set(record.inFlight.filter(keepsSlot));
   const room = LISTED_MAX - listedIn(record).admitted.size - IDS_PER_CANARY * record.members.length;
 

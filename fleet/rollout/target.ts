@@ -60,6 +60,11 @@ export interface Target {
    * has to remember it.
    */
   readonly hasRestarted?: boolean;
+  /**
+   * Whether the change would have failed its health check by now, had the device not been waiting for a data migration.
+   * Only deployments set it.
+   */
+  readonly isOverdue?: boolean;
   readonly prior: PriorState;
   /** Names the device's cohort: a group of similar devices, with one architecture, that has its own waves. */
   readonly cohort: string;

@@ -111,8 +111,8 @@ function canStart({ hold }: RolloutRecord, { awaitsLabels, change, targets }: Ro
   return hasTargets && hold === undefined && !change.settings.paused && !awaitsLabels;
 }
 
-function isCalm({ dying, hold }: RolloutRecord): boolean {
-  return hold === undefined && dying === undefined;
+function isCalm({ awaitsOverdue, dying, hold }: RolloutRecord): boolean {
+  return hold === undefined && dying === undefined && !awaitsOverdue;
 }
 
 function withCanaries(_: RolloutRecord, { targets }: RolloutFacts) {

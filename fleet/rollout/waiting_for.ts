@@ -42,6 +42,10 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     return groupDelays(canaries.map(([id]): Delay => ({ id, reason: "CanariesAway" })).toArray());
   }
   if (hold !== undefined) return undefined;
+  if (record.awaitsOverdue) {
+    const overdue = targets.entries().filter(([, target]) => target.isOverdue && isPresent(target));
+    return groupDelays(overdue.map(([id]): Delay => ({ id, reason: "FirstHealthCheck" })).toArray());
+  }
 
   const unfinished: string[] = [];
   let areOthersReady = false;
@@ -92,9 +96,10 @@ function isUnfinished(target: Target | undefined): boolean {
 
 /** Returns why a device could not make progress even if it were its turn, such as being offline. */
 function obstacleOf(target: Target, nowMs: number): Omit<Delay, "id"> | undefined {
-  const { backByMs = -Infinity, deferral, isOnHold, isOnline, stage, window } = target;
+  const { backByMs = -Infinity, deferral, isOnHold, isOnline, isOverdue, stage, window } = target;
   if (isOnHold) return { reason: "OnHold" };
   if (window !== undefined && window.opensMs > nowMs) return { reason: "Window", untilMs: window.opensMs };
+  if (isOnline && isOverdue) return { reason: "FirstHealthCheck" };
   if (isOnline) return deferral !== undefined && stage !== "done" ? { reason: "Deferring" } : undefined;
   return nowMs < backByMs ? { reason: "OffAsUsual", untilMs: backByMs } : { reason: "Offline" };
 }

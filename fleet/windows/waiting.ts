@@ -20,7 +20,7 @@ import {
   type StagedDeployment,
   type WorkloadView,
 } from "../deployments/staged_deployment.ts";
-import { contentName, ranWell, type WorkloadDigests } from "../deployments/ran_well.ts";
+import { contentName, goesBack, ranWell, type WorkloadDigests } from "../deployments/ran_well.ts";
 import { type DeploymentStanding, standingOf } from "../deployments/standing.ts";
 import { valuesFor, valuesWith } from "../deployments/values.ts";
 import { wasAbsentDuring } from "../liveness/absences.ts";
@@ -127,28 +127,11 @@ export function needsWindow(
   if (isRunning && report.values === values) return false;
   const missed = missedPart(deployment, view);
   if (entry?.version !== version || missed === "version") {
-    return skipWindowFor !== version && !isRollback(deployment, view, version);
+    return skipWindowFor !== version && !goesBack(deployment, view, version);
   }
   if (missed === undefined && entry.values === values) return false;
   if (ranWell(deployment, view).includes(contentName(version, values))) return false;
   return !skipsWindowForValues(deployment, view, values);
-}
-
-/**
- * Whether installing `version` would take this device back to an earlier stable version.
- *
- * A stable version can also be a step forward. For example, devices in another time zone get their change window first,
- * and the new version becomes stable there before this device has installed it.
- */
-function isRollback(deployment: StagedDeployment, view: WorkloadView, version: string): boolean {
-  const { resource, stable, workloadGeneration } = deployment;
-  const { entry } = view;
-  const at = stable.findIndex(({ digest }) => digest === version);
-  const known = stable[at];
-  if (known === undefined || entry === undefined || version !== deploymentChange(resource).content) return false;
-  if (stable.slice(at).some(({ digest }) => digest === entry.version)) return false;
-  const hasRunIt = ranWell(deployment, view).some((name) => name.startsWith(version));
-  return hasRunIt || known.generation < Math.min(entry.generation, workloadGeneration);
 }
 
 /**

@@ -427,5 +427,6 @@ function gateStateOf(record: RolloutRecord, stable: readonly StableVersion[] = [
   const stops = members.length === 0 ? holdRule(hold)?.stops : holdRule(hold)?.stops === "all";
   const workloads = stable.flatMap(({ digest, podmanV0 }) => podmanV0 ? digest : []);
   const interim = round === undefined ? workloads : isStable(record);
-  return [releaseUid, identity, startedAt, rule, openedAt, stops, record.doubtedAt, open, interim].join();
+  const pauses = [record.doubtedAt, record.awaitsOverdue];
+  return [releaseUid, identity, startedAt, rule, openedAt, stops, pauses, open, interim].join();
 }

@@ -207,6 +207,7 @@ const plainWriter = (tag: string) => [app("db", tag, undefined, volume(false))];
 const UNDOS: Record<string, [tag: string, { isUndo?: boolean }?]> = {
   "the version in service": ["2"],
   "the version before it": ["1"],
+  "a version that the device does not know": ["5", { isUndo: true }],
 };
 for (const [what, [tag, more]] of Object.entries(UNDOS)) {
   writerTest(`an undo to ${what} ends the wait at once`, async (world) => {

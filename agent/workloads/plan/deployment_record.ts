@@ -46,9 +46,9 @@ const cachedWorkloadOf = memoize((entry: DesiredStateEntry): { readonly workload
   const { generation, revision = 1, rollBack, schema, workload } = entry;
   if (workload.kind !== "containers") return {};
   const containers = [...workload.containers];
-  const flags = defined({ awaitsMigration: rollBack === false || undefined });
+  const migration = rollBack === false && { awaitsMigration: true };
   return {
-    workload: { schema, generation, revision, rollBack: rollsBack(workload, rollBack), ...flags, containers },
+    workload: { schema, generation, revision, rollBack: rollsBack(workload, rollBack), ...migration, containers },
   };
 });
 
@@ -103,11 +103,19 @@ export function targetWorkloadOf(record: DeploymentRecord, desired: Workload | u
   if (desired === undefined) return next;
   if (current === undefined) return desired;
   if (sameContainers(current, desired)) return undefined;
-  if (next === undefined || next.rollBack || sameContainers(next, desired)) return desired;
   // The workload on trial (`next`) might be migrating data, and an interruption would start the old program on
-  // half-migrated data. So a newer workload waits for the trial to end, and only an undo does not.
-  const isUndo = previous !== undefined && sameContainers(previous, desired);
-  return isUndo && desired.generation !== next.generation ? desired : next;
+  // half-migrated data. So a newer workload waits for the trial to end.
+  return next?.rollBack === false && !sameContainers(next, desired) ? next : desired;
+}
+
+/** Abandons a switch that a user has undone, even if it might be migrating data. */
+export function withoutUndoneSwitch(record: DeploymentRecord, entry: DesiredStateEntry | undefined): DeploymentRecord {
+  const { previous, switching, takenBack } = record;
+  const [next, desired] = [switching?.next, entry && workloadOf(entry)];
+  if (next === undefined || desired === undefined || takenBack !== undefined) return record;
+  if (next.generation === desired.generation || sameContainers(next, desired)) return record;
+  const isUndone = entry?.isUndo || previous !== undefined && sameContainers(previous, desired);
+  return isUndone ? abandonSwitch(record) : record;
 }
 
 /**

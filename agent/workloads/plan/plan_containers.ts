@@ -22,6 +22,7 @@ import {
   revisionOf,
   targetWorkloadOf,
   withoutFormerSecrets,
+  withoutUndoneSwitch,
   workloadOf,
 } from "./deployment_record.ts";
 import { type ChangePlan, planChange } from "./plan_change.ts";
@@ -104,7 +105,13 @@ export function planContainers(
     const entry = leftAlone.has(deploymentId) ? undefined : desiredState.entries.get(deploymentId);
     const kept = records.get(deploymentId) ?? (entry && { deploymentId, name: entry.name });
     if (kept === undefined) continue;
-    const planned = planDeployment(deviceId, kept, entry && workloadOf(entry), found, facts);
+    const planned = planDeployment(
+      deviceId,
+      withoutUndoneSwitch(kept, entry),
+      entry && workloadOf(entry),
+      found,
+      facts,
+    );
     deployments.set(deploymentId, planned.deployment);
     slots.push(...planned.slots);
   }

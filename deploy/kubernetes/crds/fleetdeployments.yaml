@@ -1404,8 +1404,8 @@ spec:
                           - reason
                         properties:
                           reason:
-                            description: One of CanariesAway, CanariesOffInWindow, Soak, NextWave, Window, OnHold, Deferring, OffAsUsual, Offline. A
-                              PascalCase reason, up to 128 characters.
+                            description: One of CanariesAway, CanariesOffInWindow, FirstHealthCheck, Soak, NextWave, Window, OnHold, Deferring,
+                              OffAsUsual, Offline. A PascalCase reason, up to 128 characters.
                             type: string
                             minLength: 1
                             maxLength: 128

@@ -46,13 +46,18 @@ export interface Traits {
 }
 
 export interface Flaw {
-  /** It cannot be downloaded, exits before it is ready, keeps crashing, or takes the device off the network. */
-  readonly symptom: "unavailable" | "neverStarts" | "crashes" | "silences";
   /**
-   * How long it runs before it crashes or silences the device, counted from each start. After three minutes, the agent
-   * calls a container that has crashed ready again.
+   * It cannot be downloaded, exits before it is ready, is late to pass its first health check, keeps crashing, or takes
+   * the device off the network.
+   */
+  readonly symptom: "unavailable" | "neverStarts" | "startsSlowly" | "crashes" | "silences";
+  /**
+   * How long it runs before it becomes healthy, crashes or silences the device, counted from each start. After three
+   * minutes, the agent calls a container that has crashed ready again.
    */
   readonly afterS: number;
+  /** Whether the health check hangs during a slow start, so that the container never becomes unhealthy. */
+  readonly checkHangs?: boolean;
   /** The part of a stack that exits with code 0 at each of those crashes. By default the client exits with 1. */
   readonly exitsWithZero?: "db" | "app";
   /** How long the client's health check has no result after such an exit. Default one tick */

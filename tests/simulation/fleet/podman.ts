@@ -10,6 +10,9 @@ import { contentIn, type Deployment, deploymentOfImage, type Flaw, isTypo, type 
 import { type Part, partOf, PARTS } from "./stack.ts";
 import { TickClock } from "./tick_clock.ts";
 
+/** How long a health check with the default interval and retries fails before its container is unhealthy. */
+const UNHEALTHY_AFTER_S = 90;
+
 /** What Podman needs of its device. `machine.ts` describes each member. */
 export interface Hardware {
   readonly traits: Traits;
@@ -143,7 +146,11 @@ export class Podman extends FakeEngine {
     for (const { health, id, kind, phase, previousExitCode, startedAtS, tag } of this.#described) {
       const startS = previousExitCode === 0 ? this.#hardware.flawOf(tag)?.startsAgainInS : undefined;
       if (startS !== undefined && this.clockS() < startedAtS + startS) continue;
-      const isSick = this.#hardware.isUnhealthy && kind === "deployment";
+      const { afterS = 0, checkHangs, symptom } = this.#hardware.flawOf(tag) ?? {};
+      const runsS = this.clockS() - startedAtS;
+      const isSlow = symptom === "startsSlowly" && runsS < afterS;
+      if (isSlow && (checkHangs || runsS < UNHEALTHY_AFTER_S)) continue;
+      const isSick = isSlow || this.#hardware.isUnhealthy && kind === "deployment";
       const result = isSick ? "unhealthy" : "healthy";
       if (phase === "running" && health !== null && health !== result) this.alter(id, { health: result });
     }
