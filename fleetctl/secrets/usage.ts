@@ -11,7 +11,7 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { SecretRef } from "../../contracts/history/stored_secret.ts";
 import { areLatestValues } from "../../fleet/deployments/recovery.ts";
-import { entryState, foundReport, type Report } from "../../fleet/deployments/reports.ts";
+import { foundReport, hasAnswered, type Report } from "../../fleet/deployments/reports.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import { grantedGroups, isPlacedOn } from "../../fleet/resources/placement.ts";
@@ -30,7 +30,8 @@ interface Use {
 /** A use for which NATS has the device's desired state. */
 interface AssignedUse extends Use {
   readonly entry: DeviceEntry;
-  readonly isReady: boolean;
+  /** Whether the containers in service are those of the entry, even if they fail. */
+  readonly isInService: boolean;
 }
 
 /** A use that only the device's report shows. After a restore, a device has no desired state until its wave comes. */
@@ -69,13 +70,18 @@ export async function readUsage(fleet: FleetAccess, deviceId?: string): Promise<
       const deployment = deployments.get(found.deploymentId);
       if (entry !== undefined) {
         const { name, podmanV0: workload } = entry.document;
-        assigned.push({ device, deployment: name, workload, entry, isReady: entryState(entry, report) === "ready" });
+        const isInService = hasAnswered(entry, report) && servesDesired(report);
+        assigned.push({ device, deployment: name, workload, entry, isInService });
       } else if (report !== undefined && deployment !== undefined && isPlacedOn(deployment, device)) {
         reported.push({ device, deployment: deployment.metadata.name, workload: deployment.spec.podmanV0, report });
       }
     }
   }
   return { assigned, reported };
+}
+
+function servesDesired({ phase, serving }: Report): boolean {
+  return phase === "ready" || serving === "desired";
 }
 
 function namesIn(workload: PodmanV0, type: SecretRef["type"]): readonly string[] {
@@ -102,20 +108,26 @@ export function usersOf(secrets: readonly KnownSecret[], { assigned, reported }:
     found.devices.add(device.metadata.name);
     if (!isCurrent) found.earlier.add(device.metadata.name);
   };
-  for (const { device, entry, isReady, workload } of assigned) {
+  for (const { device, entry, isInService, workload } of assigned) {
     const source = sourceOf(device, grantedGroups(device), catalog);
     for (const { name, type } of refsIn(workload)) {
       const version = versionIn(entry, { type, name });
-      const [due] = catalog.candidates(type, name, source);
+      const [due, other] = catalog.candidates(type, name, source);
+      // The device can have no earlier value if there is none, and it has taken no edit that was undone since.
+      const isOnlyValue = due?.versions.length === 1 && other === undefined && entry.round === undefined;
       for (const secret of [due, catalog.ofVersion(version ?? "")].filter((one) => one !== undefined)) {
-        count(secret, device, version === secret.versions[0]?.version && (isReady || type === "login"));
+        count(
+          secret,
+          device,
+          version === secret.versions[0]?.version && (isInService || isOnlyValue || type === "login"),
+        );
       }
     }
   }
   for (const { device, report, workload } of reported) {
     const source = sourceOf(device, grantedGroups(device), catalog);
     // A report has one digest for all secrets, and nothing about logins. Only a matching digest counts as current.
-    const hasLatest = report.phase === "ready" && areLatestValues(report.values, workload, source);
+    const hasLatest = servesDesired(report) && areLatestValues(report.values, workload, source);
     for (const { name, type } of refsIn(workload)) {
       const [due] = catalog.candidates(type, name, source);
       if (due !== undefined) count(due, device, hasLatest && type === "secret");
