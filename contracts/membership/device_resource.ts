@@ -45,6 +45,12 @@ import { type UpgradeTrial, upgradeTrial } from "../devices/upgrade_trial.ts";
 /** Label that always equals the device's id. */
 export const DEVICE_ID_LABEL = "device-id";
 
+/**
+ * The annotation in which `fleetctl device replace` tells the operator what a device's predecessor ran. Its value has one
+ * word for each deployment: `UID/GENERATION/VERSION`, or only the UID if the predecessor had not taken its entry.
+ */
+export const PREDECESSOR_ANNOTATION = "fleet.nationtech.io/predecessor-ran";
+
 /** Decodes the spec of a device. It ignores unknown fields; `validateManifest` finds typos. */
 export const deviceSpec: Decoder<DeviceSpec> = object({
   groups: described("The groups that authorize the device. Nothing targets a device without groups.", groups),

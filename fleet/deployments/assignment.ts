@@ -3,11 +3,12 @@
  * *turn* when the rollout allows it to start (see `gateOf`). The first of these *moves* that applies builds the entry:
  *
  * 1. `withdrawChange` withdraws a change from an offline device that has lost its turn.
- * 2. `presentWorkload` sends the spec's workload on the device's turn.
- * 3. `stableWorkload` sends the newest stable workload to a device that waits with an older one, or with none.
- * 4. `latestValues` sends edited secrets and labels on the device's turn.
- * 5. `stableValues` sends the values that have become stable to a device that still lacks them.
- * 6. `presentSettings` updates the settings that restart no container.
+ * 2. `predecessorsWorkload` sends the spec's workload to a replacement whose predecessor ran it.
+ * 3. `presentWorkload` sends the spec's workload on the device's turn.
+ * 4. `stableWorkload` sends the newest stable workload to a device that waits with an older one, or with none.
+ * 5. `latestValues` sends edited secrets and labels on the device's turn.
+ * 6. `stableValues` sends the values that have become stable to a device that still lacks them.
+ * 7. `presentSettings` updates the settings that restart no container.
  *
  * A workload or value is *stable* once it has passed its rollout. A device moves only forward. It gets the spec's
  * workload and the latest values on its turn, and the stable ones until then. Suppose that v1 is stable, a device runs
@@ -38,6 +39,7 @@ import { latestLogins, namedBy, type ValueSource } from "../secrets/device_value
 import { isFailing, isSuspectUnstable, nextSuspect, suspectOf } from "./blame.ts";
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
 import { isUnhealthy } from "./health.ts";
+import { predecessorRan } from "./predecessor.ts";
 import { goesBack, ranWell } from "./ran_well.ts";
 import { changedAtMs, entryState, hasAnswered, type Report, reportedVersion, valuesMayFix } from "./reports.ts";
 import {
@@ -90,6 +92,7 @@ type Move = (deployment: StagedDeployment, view: Assignee) => Assignment | undef
 /** The moves in the order in which they are tried. {@link firstMove} says when one that `skipsWaves` is left out. */
 const MOVES: readonly { readonly move: Move; readonly skipsWaves: boolean }[] = [
   { move: withdrawChange, skipsWaves: false },
+  { move: predecessorsWorkload, skipsWaves: true },
   { move: presentWorkload, skipsWaves: false },
   { move: stableWorkload, skipsWaves: true },
   { move: latestValues, skipsWaves: false },
@@ -179,9 +182,16 @@ function withdrawChange(deployment: StagedDeployment, view: Assignee): Assignmen
     const suspect = isFailing(deployment, view) ? suspectOf(deployment, entry) : "version";
     return { put: withDeviceHistory(deployment, view, running, suspect), reliesOn };
   }
-  const stable = stableEntry(deployment);
+  const stable = stableEntry(deployment, { ...view, entry: undefined });
   if (stable === undefined) return { withdraw: true, reliesOn };
   return { put: withWorkload(deployment, view, stable), reliesOn };
+}
+
+/** A replacement only continues its predecessor's part in the rollout, so it needs no turn. */
+function predecessorsWorkload(deployment: StagedDeployment, view: Assignee): Assignment | undefined {
+  if (!view.isOnline || predecessorRan(deployment, view) !== "present") return undefined;
+  const { resource, workloadGeneration } = deployment;
+  return { put: withWorkload(deployment, view, workloadEntry(resource, resource.spec, workloadGeneration)) };
 }
 
 function presentWorkload(deployment: StagedDeployment, view: Assignee): Assignment | undefined {
@@ -259,7 +269,7 @@ function stableWorkload(deployment: StagedDeployment, view: Assignee): Assignmen
   const { entry, standing, turns } = view;
   const isWaitingForTurn = turns.version === "closed" && standing.version?.toldAtMs === undefined;
   if (!isWaitingForTurn) return undefined;
-  const stable = stableEntry(deployment);
+  const stable = stableEntry(deployment, view);
   if (stable === undefined) return undefined;
   if (entry !== undefined) {
     const isOlder = entry.generation < stable.generation && entry.version !== stable.version;
@@ -332,9 +342,11 @@ function presentSettings(
  * Builds the entry for devices that wait for their wave. It has the last workload that was rolled out successfully.
  *
  * Returns undefined if the spec's own workload is already stable. The entry would then contain the very workload that
- * is being rolled out, and new devices would get it ahead of their wave.
+ * is being rolled out, and new devices would get it ahead of their wave. Also returns undefined if the device's predecessor
+ * ran a later workload.
  */
-function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefined {
+function stableEntry(deployment: StagedDeployment, view: WorkloadView): DesiredDeployment | undefined {
+  if ((predecessorRan(deployment, view) ?? "stable") !== "stable") return undefined;
   const [stable] = deployment.stable;
   if (stable?.podmanV0 === undefined || isStableVersion(deployment)) return undefined;
   return workloadEntry(deployment.resource, { ...stable, podmanV0: stable.podmanV0 }, stable.generation);

@@ -9,6 +9,7 @@ import { bounded } from "../../contracts/core/formats.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { PlacementRule } from "../../contracts/resources/placement.ts";
+import { PREDECESSOR_ANNOTATION } from "../../contracts/membership/device_resource.ts";
 import { type Condition, IDENTITY_ANNOTATION, type StoredMetadata } from "../../contracts/resources/resource.ts";
 import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import type { KindRules } from "../../lib/manifest/kind_rules.ts";
@@ -124,7 +125,8 @@ export function ageColumn(nowMs: number): Column<Resource> {
 }
 
 export function metadataFields(metadata: StoredMetadata, nowMs: number): Field[] {
-  const notes = Object.entries(metadata.annotations ?? {}).filter(([key]) => key !== IDENTITY_ANNOTATION);
+  const notes = Object.entries(metadata.annotations ?? {})
+    .filter(([key]) => key !== IDENTITY_ANNOTATION && key !== PREDECESSOR_ANNOTATION);
   return [
     ["Name", metadata.name],
     ["Labels", joined(labelPairs(metadata.labels))],

@@ -12,10 +12,12 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { EXPIRED_START_BY, type FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import { valuesDigest } from "../../contracts/containers/secrets.ts";
 import { isBrokenByChange, suspectOf } from "../deployments/blame.ts";
+import { predecessorRan } from "../deployments/predecessor.ts";
 import { recover } from "../deployments/recovery.ts";
 import { isBroken, type Report, reportedVersion } from "../deployments/reports.ts";
 import {
   deploymentChange,
+  isStableVersion,
   type Part,
   type StagedDeployment,
   type WorkloadView,
@@ -122,7 +124,14 @@ export function needsWindow(
 ): boolean {
   const { skipWindowFor, window } = deployment.resource.spec;
   const { entry, report } = view;
-  if (window === undefined || isFirstInstall(view) || needsFix(deployment, view)) return false;
+  if (window === undefined || needsFix(deployment, view)) return false;
+  const inherited = predecessorRan(deployment, view);
+  if (inherited === "present") return false;
+  if (isFirstInstall(view)) {
+    // A replacement starts the stable workload, and waits for the window as its predecessor did.
+    const hasStable = deployment.stable[0]?.podmanV0 !== undefined;
+    return inherited === "stable" && hasStable && !isStableVersion(deployment, version) && skipWindowFor !== version;
+  }
   const isRunning = report?.phase === "ready" && reportedVersion(report, [entry]) === version;
   if (isRunning && report.values === values) return false;
   const missed = missedPart(deployment, view);
@@ -168,7 +177,9 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
     const target = isMissed ? markUnsent(sent, part === missed && !spec.paused) : sent;
     if (target.toldAtMs !== undefined) return target;
     // A broken device gets its fix without waiting for the canaries, whose change window could be hours away.
-    if (needsFix(deployment, view)) return { ...target, skipsCanaries: true };
+    // The same goes for a replacement that may start no other workload.
+    const hasNoOther = isFirstInstall(view) && predecessorRan(deployment, view) === "between";
+    if (needsFix(deployment, view) || hasNoOther) return { ...target, skipsCanaries: true };
     if (!needs[part] || isInside) return target;
     const outside = { ...target, isOutsideWindow: true, slot: undefined };
     if (wait?.window) {

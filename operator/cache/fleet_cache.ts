@@ -6,7 +6,7 @@
  */
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { Device } from "../../contracts/membership/device_resource.ts";
+import { type Device, PREDECESSOR_ANNOTATION } from "../../contracts/membership/device_resource.ts";
 import { IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { type Beat, type BeatHistory, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
 import { nextRestarts } from "../../fleet/devices/vitals.ts";
@@ -322,7 +322,7 @@ export class FleetCache {
 }
 
 /**
- * Tells which part of a resource has changed. Labels and the identity annotation count as spec. It cannot tell which
+ * Tells which part of a resource has changed. Labels and the fleet's own annotations count as spec. It cannot tell which
  * copy is newer, because a `resourceVersion` can only be compared for equality.
  */
 export function resourceChange(
@@ -332,9 +332,8 @@ export function resourceChange(
   if (before === null || before.metadata.uid !== after.metadata.uid) return "spec";
   if (before.metadata.resourceVersion === after.metadata.resourceVersion) return "none";
   if (before.metadata.generation !== after.metadata.generation) return "spec";
-  if (before.metadata.annotations?.[IDENTITY_ANNOTATION] !== after.metadata.annotations?.[IDENTITY_ANNOTATION]) {
-    return "spec";
-  }
+  const differs = (key: string) => before.metadata.annotations?.[key] !== after.metadata.annotations?.[key];
+  if (differs(IDENTITY_ANNOTATION) || differs(PREDECESSOR_ANNOTATION)) return "spec";
   return sameJson(before.metadata.labels ?? {}, after.metadata.labels ?? {}) ? "status" : "spec";
 }
 

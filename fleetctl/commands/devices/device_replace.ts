@@ -5,7 +5,8 @@
  */
 import type { Command } from "commander";
 import { defined } from "../../../contracts/core/defined.ts";
-import { type Device, DEVICE_ID_LABEL } from "../../../contracts/membership/device_resource.ts";
+import { type Device, DEVICE_ID_LABEL, PREDECESSOR_ANNOTATION } from "../../../contracts/membership/device_resource.ts";
+import { predecessorNote } from "../../../fleet/deployments/predecessor.ts";
 import { hostNameHint } from "../../../fleet/devices/listing/search.ts";
 import { joined } from "../../../fleet/display/format.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
@@ -110,7 +111,12 @@ async function replaceCommand(
   // with the secret values that are set for the whole group.
   for (const secret of kept) await copySecretTo(secret, to, context);
   await retryOnConflict("configure", store, "Device", to, async (stored, tryWrite) => {
-    const input = buildSuccessor(old, to, stored);
+    const successor = buildSuccessor(old, to, stored);
+    const ran = await whatItRan(old, stored, context);
+    const input = {
+      ...successor,
+      ...ran && { annotations: { ...successor.annotations, [PREDECESSOR_ANNOTATION]: ran } },
+    };
     const written = await tryWrite(() =>
       stored === null ? store.create("Device", input) : store.replace("Device", input, stored.metadata.resourceVersion)
     );
@@ -118,6 +124,13 @@ async function replaceCommand(
   });
   await terminal.out(`${qualifiedName("Device", to)} has the groups and labels of ${from}\n`);
   return await changeDevices([from], retire, context);
+}
+
+/** Reads which versions the old device runs, for its successor's annotation. */
+async function whatItRan(old: Device, successor: Device | null, { fleet }: CommandContext) {
+  const { found } = await fleet.deployments({ deviceId: old.metadata.name });
+  // When the command is repeated, the old device has lost its entries, and only the first note knows them.
+  return predecessorNote(found, old.spec.retired?.replacedBy === undefined ? old : successor);
 }
 
 /**
