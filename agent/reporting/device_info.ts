@@ -12,6 +12,7 @@ import { DEVICE_SCHEMA, type DeviceInfo, deviceInfo } from "../../contracts/devi
 import { type Architecture, architecture } from "../../contracts/core/formats.ts";
 import type { Inventory } from "../../contracts/devices/inventory.ts";
 import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { RELEASE_NUMBER } from "../../contracts/core/release_number.ts";
 import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
@@ -167,6 +168,7 @@ export class DeviceInfoPublisher {
       schema: DEVICE_SCHEMA,
       deviceId,
       agentVersion: facts.version,
+      releaseNumber: RELEASE_NUMBER,
       form: facts.form,
       arch: facts.arch,
       os: facts.os,

@@ -202,7 +202,15 @@ export class UpdaterMonitor {
     this.#answeredMs = clock.monotonicMs();
     const { updaterVersion: version, packageProblem, settingsProblem, undoneSettings, upgradeTrial } = state;
     const capabilities = state.capabilities.map((name) => name === REBOOT_REQUEST ? REBOOT_V1 : name);
-    this.#summary = defined({ version, capabilities, packageProblem, undoneSettings, settingsProblem, upgradeTrial });
+    this.#summary = defined({
+      version,
+      releaseNumber: state.releaseNumber,
+      capabilities,
+      packageProblem,
+      undoneSettings,
+      settingsProblem,
+      upgradeTrial,
+    });
     this.#hold = state.hold;
     this.#inventory = state.inventory;
     blockers.set("updater", state.quarantined ? "refuses every attempt until root repairs the device" : null);

@@ -10,6 +10,7 @@ import { type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import { DEVICE_SCHEMA } from "../../contracts/devices/device.ts";
 import { type DesiredDeployment, GENERATION_TOKEN } from "../../contracts/deployments/fleet_deployment.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
+import { RELEASE_NUMBER } from "../../contracts/core/release_number.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { statusOf } from "../../testing/samples/agent_samples.ts";
@@ -110,12 +111,13 @@ export class ScriptedDevices {
     this.#processes.set(deviceId, { agentVersion, startedAtMs: Date.now(), sequence: 0 });
     const { version: _, ...facts } = deviceFacts(agentVersion);
     const at = new Date().toISOString();
-    const updater = { version: FIRST_VERSION, capabilities: ["https"] };
+    const updater = { version: FIRST_VERSION, releaseNumber: RELEASE_NUMBER, capabilities: ["https"] };
     const state = { updater, step: "ready", startedAt: at, updatedAt: at };
     return this.#put(BUCKETS.deviceInfo, deviceId, {
       schema: DEVICE_SCHEMA,
       deviceId,
       agentVersion,
+      releaseNumber: RELEASE_NUMBER,
       ...facts,
       ...state,
     });

@@ -113,12 +113,14 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   schema: integer(1),
   deviceId,
   agentVersion: version,
+  releaseNumber: optional(integer(1)),
   form: oneOf(["compiled", "script", "source"]),
   arch: architecture,
   os: object({ name: shortText, version: shortText, kernel: shortText }),
   inventory: optional(inventory),
   updater: optional(object({
     version,
+    releaseNumber: optional(integer(1)),
     capabilities,
     packageProblem: optional(detail),
     undoneSettings: optional(undoneSettings),
@@ -149,6 +151,8 @@ export type DeviceInfo = {
   readonly deviceId: string;
   /** The version that is compiled into the agent. */
   readonly agentVersion: string;
+  /** Which release of Harmony Fleet the agent is from, whatever its version: 6 for 0.6. Absent before that. */
+  readonly releaseNumber?: number;
   /** The build type. `source` runs from a work tree and cannot be upgraded. */
   readonly form: "compiled" | "script" | "source";
   /** The device's architecture. */
@@ -168,6 +172,8 @@ export type DeviceInfo = {
   readonly updater?: {
     /** The updater's version. */
     readonly version: string;
+    /** Which release of Harmony Fleet the updater is from. Absent if it or the agent is older than 0.6. */
+    readonly releaseNumber?: number;
     /** The supported URL schemes (`https`, `oci`) and operations (`AptFullUpgradeV1`, `RebootV1`). */
     readonly capabilities: string[];
     /** Why the installed updater package has not replaced the running updater. */

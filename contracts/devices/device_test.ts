@@ -9,6 +9,7 @@ import { pure } from "../../testing/pure.ts";
 pure("a device info validates every field", () => {
   const updater = {
     ...info.updater,
+    releaseNumber: 6,
     packageProblem: "it did not start",
     undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
@@ -25,6 +26,7 @@ pure("a device info validates every field", () => {
   };
   assertStrictDecoder(deviceInfo, {
     ...info,
+    releaseNumber: 6,
     inventory: TILL_INVENTORY,
     workloads,
     logs: true,

@@ -173,6 +173,7 @@ const absence = object({
 /** Decodes the status of a device; it is written on transitions only. */
 export const deviceStatus: Decoder<DeviceStatus> = object({
   agentVersion: described("The version of the running agent.", optional(version)),
+  agentReleaseNumber: described("Which release of Harmony Fleet the agent is from: 6 for 0.6.", optional(integer(1))),
   form: described("The agent's build type: compiled, script or source.", optional(shortText)),
   arch: described("The device's architecture.", optional(architecture)),
   os: described(
@@ -196,6 +197,7 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
   systemChangedAt: described("When a system upgrade last changed its packages, even if it failed.", optional(instant)),
   rebootOrderedAt: described("When it last began a reboot that a task ordered.", optional(instant)),
   updaterVersion: described("The version of the updater.", optional(version)),
+  updaterReleaseNumber: described("Which release of Harmony Fleet the updater is from.", optional(integer(1))),
   packageProblem: described("Why the installed updater package has not taken over.", optional(detail)),
   undoneSettings: described("The settings that failed their trial, and were undone.", optional(undoneSettings)),
   settingsProblem: described("Why a grant or another part of the settings is not in effect.", optional(settingsText)),
@@ -283,6 +285,8 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
 /** The status of a device. */
 export type DeviceStatus = {
   readonly agentVersion?: string;
+  /** Which release of Harmony Fleet the agent is from, whatever its version. Absent before 0.6. */
+  readonly agentReleaseNumber?: number;
   readonly form?: string;
   readonly arch?: Architecture;
   readonly os?: { readonly name: string; readonly version: string; readonly kernel: string };
@@ -293,6 +297,8 @@ export type DeviceStatus = {
   readonly systemChangedAt?: string;
   readonly rebootOrderedAt?: string;
   readonly updaterVersion?: string;
+  /** Which release of Harmony Fleet the updater is from. Absent if it or the agent is older than 0.6. */
+  readonly updaterReleaseNumber?: number;
   readonly packageProblem?: string;
   readonly undoneSettings?: UndoneSettings;
   readonly settingsProblem?: string;

@@ -76,6 +76,8 @@ pure("a device's spec and status validate every field", () => {
     localHold: hold,
     upgrade: { ...status.upgrade, downloadedBytes: 1, rolledBack: true },
     goodBinaries: [binary.artifactSha256],
+    agentReleaseNumber: 6,
+    updaterReleaseNumber: 6,
     packageProblem: "it did not start",
     undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",

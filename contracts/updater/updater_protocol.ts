@@ -226,6 +226,7 @@ export type TransactionView = {
 /** Decodes the updater's state, returned for `status` and at the end of `upgrade`. */
 export const updaterState: Decoder<UpdaterState> = object({
   updaterVersion: version,
+  releaseNumber: optional(integer(1)),
   capabilities: list(shortText, CAPABILITIES_MAX),
   busy: flag,
   quarantined: flag,
@@ -246,6 +247,8 @@ export const updaterState: Decoder<UpdaterState> = object({
 export type UpdaterState = {
   /** The updater's own version. */
   readonly updaterVersion: string;
+  /** Which release of Harmony Fleet the updater is from, whatever its version: 6 for 0.6. Absent before that. */
+  readonly releaseNumber?: number;
   /** What this updater can do: `https`, `oci`, `AptFullUpgradeV1`, `system-reboot`, `LongStopsV1`. */
   readonly capabilities: string[];
   /** Whether a new agent or system upgrade would be refused as busy. */

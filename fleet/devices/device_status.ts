@@ -34,6 +34,7 @@ export interface DesiredReport {
 export type InfoMembers = Pick<
   DeviceInfo,
   | "agentVersion"
+  | "releaseNumber"
   | "form"
   | "arch"
   | "os"
@@ -79,6 +80,7 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
   const tiedReleases = (desired ?? previous)?.tiedReleases;
   return defined({
     agentVersion: installed?.agentVersion,
+    agentReleaseNumber: reported?.agentReleaseNumber,
     form: installed?.form,
     arch: installed?.arch,
     os: installed?.os,
@@ -89,6 +91,7 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     systemChangedAt: laterInstant(previous?.systemChangedAt, facts.systemChangedAtMs),
     rebootOrderedAt: laterInstant(previous?.rebootOrderedAt, facts.rebootOrderedAtMs),
     updaterVersion: reported?.updaterVersion,
+    updaterReleaseNumber: reported?.updaterReleaseNumber,
     packageProblem: reported?.packageProblem,
     undoneSettings: reported?.undoneSettings,
     settingsProblem: reported?.settingsProblem,
@@ -164,7 +167,9 @@ function reportedBy(
   const hasAsked = step === "ready" || (step === "updater" && info.blocked !== undefined);
   const fallback = hasAsked ? undefined : previous;
   return {
+    agentReleaseNumber: info.releaseNumber,
     updaterVersion: updater?.version ?? fallback?.updaterVersion,
+    updaterReleaseNumber: updater === undefined ? fallback?.updaterReleaseNumber : updater.releaseNumber,
     packageProblem: (updater ?? fallback)?.packageProblem,
     undoneSettings: (updater ?? fallback)?.undoneSettings,
     settingsProblem: (updater ?? fallback)?.settingsProblem,

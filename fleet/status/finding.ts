@@ -98,6 +98,7 @@ export const FINDING_CODES = [
   "DevicesNeverSeen",
   "DevicesUngrouped",
   "LoginInClear",
+  "DevicesOutdated",
   "CannotMeter",
   "BucketsUnavailable",
   "BackupOld",

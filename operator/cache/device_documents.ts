@@ -99,6 +99,7 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
     const info = decode(BUCKETS.deviceInfo, deviceInfo, entry, id);
     const value = defined({
       agentVersion: interner.text(info.agentVersion),
+      releaseNumber: info.releaseNumber,
       arch: info.arch,
       form: info.form,
       os: interner.json(info.os),

@@ -180,3 +180,12 @@ Deno.test("a status keeps the trial's report while the agent starts, and drops i
   const reports = [null, starting, facts().info].map((info) => nextDeviceStatus(undone, facts({ info })).upgradeTrial);
   assertEquals(reports, [HELD_BACK_TRIAL, HELD_BACK_TRIAL, undefined]);
 });
+
+Deno.test("a status keeps the release numbers while the device info is lost, and drops them after a downgrade", () => {
+  const updater = { version: "1.0.0", releaseNumber: 6, capabilities: [] };
+  const numbered = nextDeviceStatus(undefined, facts({ info: { ...INFO, releaseNumber: 7, updater } }));
+  const starting = defined({ ...INFO, releaseNumber: 8, updater: undefined, step: "device-info" as const });
+  const numbers = [null, starting, facts().info].map((info) => nextDeviceStatus(numbered, facts({ info })))
+    .map(({ agentReleaseNumber, updaterReleaseNumber }) => [agentReleaseNumber, updaterReleaseNumber]);
+  assertEquals(numbers, [[7, 6], [8, 6], [undefined, undefined]]);
+});

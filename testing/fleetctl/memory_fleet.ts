@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { RELEASE_NUMBER } from "../../contracts/core/release_number.ts";
 import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/releases/agent_release.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import type { Heartbeat } from "../../contracts/devices/device.ts";
@@ -29,10 +30,12 @@ export function ago(spanMs: number): string {
 export function sampleDeviceStatus(changes: Partial<DeviceStatus> = {}): DeviceStatus {
   return {
     agentVersion: "1.0.0",
+    agentReleaseNumber: RELEASE_NUMBER,
     form: "script",
     arch: "x86_64",
     os: { name: "Debian GNU/Linux", version: "12", kernel: "6.1.0-18" },
     updaterVersion: "1.0.0",
+    updaterReleaseNumber: RELEASE_NUMBER,
     capabilities: ["https"],
     liveness: "Online",
     livenessSince: ago(3_600_000),

@@ -12,6 +12,7 @@ import {
 import type { UpgradePhase } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/core/codec.ts";
+import { RELEASE_NUMBER } from "../../contracts/core/release_number.ts";
 import type { DeviceInfo, Heartbeat } from "../../contracts/devices/device.ts";
 import type { Bus, BusEntry } from "../../lib/bus/port.ts";
 import { bytesOf } from "../bytes.ts";
@@ -87,10 +88,13 @@ export class ScriptedDevice {
       schema: 1,
       deviceId: this.id,
       agentVersion: this.version,
+      releaseNumber: RELEASE_NUMBER,
       arch,
       form,
       os: { name: "Debian GNU/Linux", version: "12", kernel: "6.1.0-18" },
-      ...(capabilities === null ? {} : { updater: { version: "1.0.0", capabilities: [...capabilities] } }),
+      ...(capabilities === null
+        ? {}
+        : { updater: { version: "1.0.0", releaseNumber: RELEASE_NUMBER, capabilities: [...capabilities] } }),
       ...this.#script.workloads && { workloads: this.#script.workloads },
       step: "ready",
       bootId: BOOT_ID,

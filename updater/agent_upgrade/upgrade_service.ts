@@ -12,6 +12,7 @@ import { errorText } from "../../contracts/core/errors.ts";
 import { isActive, isQuarantined, type UpdaterRecord, viewOf } from "../../contracts/updater/journal.ts";
 import type { Inventory } from "../../contracts/devices/inventory.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/core/managed_paths.ts";
+import { RELEASE_NUMBER } from "../../contracts/core/release_number.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/updater/system_upgrade.ts";
 import {
   type AttemptOutcome,
@@ -238,6 +239,7 @@ export function updaterStateOf(
   const now = record.transaction;
   return {
     updaterVersion: updater.updaterVersion,
+    releaseNumber: RELEASE_NUMBER,
     capabilities: updater.capabilities,
     busy: isActive(record),
     quarantined: isQuarantined(record),

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { RELEASE_NUMBER } from "../../../contracts/core/release_number.ts";
 import type { AgentRelease } from "../../../contracts/releases/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import type { Device } from "../../../contracts/membership/device_resource.ts";
@@ -145,10 +146,11 @@ export class OperatorFleet {
       schema: 1,
       deviceId: id,
       agentVersion: "1.0.0",
+      releaseNumber: RELEASE_NUMBER,
       arch: "x86_64",
       form: "script",
       os: { name: "Debian GNU/Linux", version: "12", kernel: `6.1.0-${index % 20}` },
-      updater: { version: "1.0.0", capabilities: ["https"] },
+      updater: { version: "1.0.0", releaseNumber: RELEASE_NUMBER, capabilities: ["https"] },
       step: "ready",
       bootId: BOOT_ID,
       startedAt: at(this.#nowMs),

@@ -166,6 +166,12 @@ spec:
                   minLength: 1
                   maxLength: 64
                   pattern: ^(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*))*)?(?:\+[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?$
+                agentReleaseNumber:
+                  description: "Which release of Harmony Fleet the agent is from: 6 for 0.6. At least 1."
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  maximum: 9007199254740991
                 form:
                   description: "The agent's build type: compiled, script or source. One line of text, up to 128 characters."
                   type: string
@@ -304,6 +310,12 @@ spec:
                   minLength: 1
                   maxLength: 64
                   pattern: ^(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*))*)?(?:\+[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?$
+                updaterReleaseNumber:
+                  description: Which release of Harmony Fleet the updater is from. At least 1.
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  maximum: 9007199254740991
                 packageProblem:
                   description: Why the installed updater package has not taken over. Text, up to 1024 characters.
                   type: string

@@ -1,5 +1,5 @@
 /**
- * The records of the problems of a device's machine: its disk, memory, processor, clock and link.
+ * The records of the problems of a device's machine: its disk, memory, processor, clock and link, and the age of its programs.
  *
  * @module
  */
@@ -13,6 +13,7 @@ import { commandStep, logsAction, type Step, stepText } from "../../display/sugg
 import { reportedValue } from "../../ports/fleet_access.ts";
 import { DAMAGE_SHOWN_MS } from "../damage.ts";
 import { clockSkewText, largestFirst } from "../health/machine_health.ts";
+import { outdatedPrograms } from "../health/outdated.ts";
 import type { AffectedDevice, ProblemTable, Remedy } from "./problem_record.ts";
 import { isClockWrong } from "../vitals.ts";
 
@@ -106,7 +107,27 @@ export const HOST_PROBLEMS = {
       steps: ["upgrade fleet-operator", commandStep("upgrade its agent", shell`fleetctl apply -f RELEASE.yaml`)],
     }),
   },
+  DevicesOutdated: {
+    finding: {
+      what: "Harmony Fleet is older than the previous release on",
+      next: "They keep their containers and can be upgraded directly, but other features may not work",
+    },
+    adviceCode: "DevicesOutdated",
+    advise: outdatedRemedy,
+  },
 } satisfies ProblemTable;
+
+function outdatedRemedy({ status }: AffectedDevice): Remedy {
+  const programs = outdatedPrograms(status);
+  const upgradeUpdater = "upgrade its updater, with apt or by running the new install.sh on the device";
+  const upgradeAgent = commandStep("upgrade its agent", shell`fleetctl apply -f RELEASE.yaml`);
+  const subject = programs.length > 1 ? "agent and updater are" : `${programs[0]} is`;
+  const problem = `Its ${subject} older than the previous release of Harmony Fleet, so some features may not work`;
+  if (!programs.includes("agent")) return { problem, steps: [upgradeUpdater] };
+  // An old agent may hide the updater's age, and the updater is rarely the newer of the two.
+  const condition = programs.includes("updater") ? "" : "if it is as old, ";
+  return { problem, steps: [condition + upgradeUpdater, upgradeAgent] };
+}
 
 function wrongClockText({ detail, heartbeat }: AffectedDevice): string {
   const vitals = reportedValue(heartbeat)?.vitals;

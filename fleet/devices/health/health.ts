@@ -18,6 +18,7 @@ import { joined } from "../../display/format.ts";
 import type { DesiredReason } from "../../releases/attempt.ts";
 import { diskUseText } from "./machine_health.ts";
 import { cannotMeter } from "../metering.ts";
+import { outdatedPrograms } from "./outdated.ts";
 import { settingsProblems } from "./settings.ts";
 import { upgradeTrialProblems } from "./upgrade_trial.ts";
 
@@ -60,6 +61,7 @@ export const DEVICE_PROBLEMS = [
   "GroupsUnknown",
   "DevicesUngrouped",
   "LoginInClear",
+  "DevicesOutdated",
   "CannotMeter",
   "UnknownState",
 ] as const;
@@ -201,6 +203,7 @@ function listProblemSigns(device: Device, status: DeviceStatus): ProblemSign[] {
   const isOffline = isSilent(status);
   // Every upgrade starts an agent, so an agent that is not ready yet is normal during an upgrade.
   const isStarting = blocked === undefined && isOpen(status.upgrade?.phase);
+  const outdated = outdatedPrograms(status);
   return [
     problemIf(true, isOffline ? "DevicesSilent" : LIVENESS_VERDICTS[liveness], undefined, status.livenessSince),
     problemIf(status.agentVersion === undefined, "DevicesNeverSeen"),
@@ -224,6 +227,7 @@ function listProblemSigns(device: Device, status: DeviceStatus): ProblemSign[] {
       ? undefined
       : judgeState(REASON_VERDICTS, desiredReason, `its state is ${desiredReason}`),
     problemIf(cannotMeter(device), "CannotMeter"),
+    outdated.length === 0 ? undefined : { code: "DevicesOutdated" as const, detail: `its ${outdated.join(" and ")}` },
     ...settingsProblems(device),
     ...upgradeTrialProblems(device),
   ].filter((sign) => sign !== undefined);

@@ -8,6 +8,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../../contracts/deployments/entry_schema.ts";
 import { DEVICE_SCHEMA, type DeviceInfo, type Heartbeat } from "../../../contracts/devices/device.ts";
 import type { BinaryForm } from "../../../contracts/core/formats.ts";
+import { RELEASE_NUMBER } from "../../../contracts/core/release_number.ts";
 import { REBOOT_REQUEST, REBOOT_V1 } from "../../../contracts/updater/reboot.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
@@ -42,6 +43,7 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
     schema: is(DEVICE_SCHEMA),
     deviceId: is(DEVICE_ID),
     agentVersion: is("1.0.0"),
+    releaseNumber: is(RELEASE_NUMBER),
     form: is(form),
     arch: prints("uname -m"),
     os: (os) =>
@@ -53,6 +55,7 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
     updater: (updater) =>
       check(updater, {
         version: is("1.0.0"),
+        releaseNumber: is(RELEASE_NUMBER),
         // The agent renames the capability that needs both programs.
         capabilities: is(state?.capabilities.map((name) => name === REBOOT_REQUEST ? REBOOT_V1 : name)),
         // The `package-` scenarios cause one.

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { RELEASE_NUMBER } from "../../../contracts/core/release_number.ts";
 import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../../contracts/updater/system_upgrade.ts";
 import { systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { binaryOf, type Traits, versionOf } from "./changes.ts";
@@ -19,9 +20,10 @@ export function infoOf({ build, timeZone }: Traits, content: number, metered: bo
   return {
     schema: 1,
     agentVersion: versionOf(content),
+    releaseNumber: RELEASE_NUMBER,
     ...build,
     os: { name: "Debian", version: "12", kernel: "6.1" },
-    updater: { version: "1.0.0", capabilities: ["https", APT_FULL_UPGRADE_V1] },
+    updater: { version: "1.0.0", releaseNumber: RELEASE_NUMBER, capabilities: ["https", APT_FULL_UPGRADE_V1] },
     workloads: { enabled: true, schema: 4, windows: true },
     binarySha256: binaryOf(content, build),
     metered,

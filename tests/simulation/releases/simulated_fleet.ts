@@ -9,6 +9,7 @@ import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/relea
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
 import type { FailureClass } from "../../../contracts/core/errors.ts";
+import { RELEASE_NUMBER } from "../../../contracts/core/release_number.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
@@ -59,13 +60,20 @@ export class ModelDevice {
     const { arch, binarySha256, bootId, form } = this;
     const machine = { arch, binarySha256, form, os: { name: "Debian", version: "12", kernel: "6" }, bootId };
     const state = {
-      updater: { version: "1.0.0", capabilities: ["https"] },
+      updater: { version: "1.0.0", releaseNumber: RELEASE_NUMBER, capabilities: ["https"] },
       workloads: this.workloads,
       step: this.step,
       startedAt: at,
       updatedAt: at,
     };
-    this.#put(BUCKETS.deviceInfo, { schema: 1, deviceId: this.id, agentVersion: this.version, ...machine, ...state });
+    this.#put(BUCKETS.deviceInfo, {
+      schema: 1,
+      deviceId: this.id,
+      agentVersion: this.version,
+      releaseNumber: RELEASE_NUMBER,
+      ...machine,
+      ...state,
+    });
   }
 
   /** Root has replaced a version 1.1.0 that install.sh brought, so the report names no release. */
