@@ -172,11 +172,11 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
     }
   }
   const heartbeat = await fleet.operatorHeartbeatTime();
-  view.overdue = [...overdue, ...missedHeartbeats(heartbeat.found, listedAtMs)];
+  view.overdue = [...overdue, ...missedHeartbeats(view, heartbeat.found, listedAtMs)];
   return problem ?? heartbeat.problem;
 }
 
-function missedHeartbeats(lastMs: number | undefined, nowMs: number): OverdueWork[] {
+function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, nowMs: number): OverdueWork[] {
   if (lastMs === undefined) return [];
   // `Math.abs` treats a heartbeat from the future as old. Such a heartbeat was sent before the NATS server's clock was
   // set back. A running operator would have replaced it, because it sends a new one as soon as the clock jumps.
@@ -184,6 +184,10 @@ function missedHeartbeats(lastMs: number | undefined, nowMs: number): OverdueWor
   // The heartbeat is overdue only after two intervals, because an operator misses one during a normal restart.
   const sinceMs = nowMs - ageMs + 2 * OPERATOR_HEARTBEAT_MS;
   if (nowMs < sinceMs) return [];
+  // An operator sends no heartbeat in its first minute. If a device's liveness has been updated since the heartbeats
+  // stopped, an operator is running all the same.
+  const isLater = (atMs: number) => atMs > Math.max(sinceMs, lastMs);
+  if (devices.values().some(({ status }) => status && isLater(Date.parse(status.livenessSince)))) return [];
   return [{ what: "Its heartbeats have stopped; they resume a minute after it starts", sinceMs }];
 }
 
