@@ -61,6 +61,8 @@ const keptRollback = object({
   tries: integer(1),
   reason: oneOfOr(DEPLOYMENT_REASONS, "StartFailed"),
   error: detail,
+  /** Set if the agent does not try this `generation` again. */
+  isFinal: optional(flag),
 });
 export type KeptRollback = Decoded<typeof keptRollback>;
 
@@ -209,9 +211,8 @@ const keptWorkload = object({
   revision: integer(1),
   rollBack: flag,
   /**
-   * Whether the agent gives the new containers extra time to migrate their data before it declares them failed. Only an
-   * explicit `rollBack: false` enables this. A writable volume is not enough: most applications have one, and a bad
-   * version would then keep them down for an hour.
+   * Whether the manifest itself says `rollBack: false`. That gives every new container the longest time to migrate
+   * data, and keeps old jobs from running again.
    */
   awaitsMigration: optional(flag),
   containers: list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1),

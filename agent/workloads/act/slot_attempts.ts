@@ -90,8 +90,8 @@ export class SlotAttempts {
 
   /** Restores the rollbacks that the previous agent process saved. */
   restore(rollbacks: readonly KeptRollback[], nowMs: number): void {
-    for (const { error, generation, place: key, reason, tries, wish: target } of rollbacks) {
-      const problem: Problem = { reason, error, serving: "restored" };
+    for (const { error, generation, isFinal, place: key, reason, tries, wish: target } of rollbacks) {
+      const problem: Problem = { reason, error, serving: "restored", ...isFinal && { isFinal } };
       const rollback = { generation, problem, tries, notBeforeMs: nextTryMs(problem, tries, nowMs) };
       this.#slots.set(key, { ...noAttempts(target), rollback });
     }
@@ -101,8 +101,8 @@ export class SlotAttempts {
   get rollbacks(): KeptRollback[] {
     return [...this.#slots].flatMap(([key, { rollback, target }]) => {
       if (rollback === null) return [];
-      const { generation, problem: { error, reason }, tries } = rollback;
-      return [{ place: key, wish: target, generation, tries, reason, error }];
+      const { generation, problem: { error, isFinal, reason }, tries } = rollback;
+      return [{ place: key, wish: target, generation, tries, reason, error, ...isFinal && { isFinal } }];
     });
   }
 

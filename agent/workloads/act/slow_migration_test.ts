@@ -177,13 +177,23 @@ const FURTHER_TRIES: Record<string, [WorkloadContainer[], { revision?: number }?
   "a new version": [writer("4")],
 };
 for (const [what, entry] of Object.entries(FURTHER_TRIES)) {
-  writerTest(`after a wait that failed, ${what} tries again`, async (world) => {
+  writerTest(`after a wait that failed, ${what} tries again, and no restart or reboot does`, async (world) => {
     await beginMigration(world, writer("3"));
     await world.clock.advance(10 * MINUTE_MS);
     const error = "db: rolled back to the previous container: did not pass its first health check in 10 minutes; " +
       "only a retry or a new version tries again";
     assertEquals([view(world)?.reason, view(world)?.error], ["ContainerUnhealthy", error]);
     await assertNoFurtherTry(world, 25);
+    await world.end();
+    world.begin();
+    await assertNoFurtherTry(world, 2);
+    const entries = [...world.desiredState.entries.values()];
+    reboot(world);
+    world.begin();
+    await world.clock.advance(MINUTE_MS);
+    world.desire(entries);
+    await assertNoFurtherTry(world, 2);
+    assertEquals(view(world)?.error, error);
 
     await beginMigration(world, ...entry);
     await assertUndisturbed(world, 5);
