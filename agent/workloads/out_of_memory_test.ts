@@ -8,7 +8,7 @@ storyTest("a container that is killed at its memory limit is reported so, until 
   world.engine.restart(idOf(world, "api"), 2);
   world.engine.alter(idOf(world, "api"), { outOfMemory: "likely" });
   await until(world, "ContainerRestarts");
-  assertEquals(view(world)?.error, `api: restarted 2 times without running stably; ${NOTE}`);
+  assertEquals(view(world)?.error, `api: restarted 2 times without running stably (last exit code 1); ${NOTE}`);
   await until(world, "ready", 300_000);
   assertEquals(view(world)?.error, undefined);
 }, limited("1"));

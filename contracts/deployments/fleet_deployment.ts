@@ -412,6 +412,8 @@ export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];
 
 /** The maximum number of saved edits that a status names. */
 export const SAVED_EDITS_NAMED_MAX = 32;
+/** How many stopping containers a status names, and how many killed ones. */
+export const STOPS_NAMED_MAX = 8;
 /** The path of a saved copy consists of a volume's name, a number and a path in that volume. */
 const editPath = text({ what: "a path", maxChars: 3 * VOLUME_PATH_MAX_CHARS });
 
@@ -464,6 +466,10 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
     ),
   ),
   moreSavedEdits: optional(integer(1)),
+  stopping: optional(list(object({ container: containerName, until: instant }), STOPS_NAMED_MAX)),
+  killed: optional(
+    list(object({ container: containerName, at: instant, stopTimeoutSeconds: integer(0) }), STOPS_NAMED_MAX),
+  ),
   excusedExitAt: optional(instant),
   bootId: optional(shortText),
   since: instant,
@@ -576,6 +582,22 @@ export type DeploymentStatus = {
   }[];
   /** How many older saved edits `savedEdits` has no room for. */
   readonly moreSavedEdits?: number;
+  /** The containers that have had their stop signal for some seconds, and have not exited yet. */
+  readonly stopping?: {
+    /** The container's name in the deployment. */
+    readonly container: string;
+    /** When the container is killed, by the device's clock. */
+    readonly until: string;
+  }[];
+  /** The containers whose last stop has ended with a kill at their timeout, within the last week. */
+  readonly killed?: {
+    /** The container's name in the deployment. */
+    readonly container: string;
+    /** When the container was killed, by the device's clock. */
+    readonly at: string;
+    /** The time that it had. */
+    readonly stopTimeoutSeconds: number;
+  }[];
   /**
    * When a container last exited while a dependency was being replaced or started, or started again after such an
    * exit, by the device's clock. That is no failure, but each new value starts the device's soak over. Absent from

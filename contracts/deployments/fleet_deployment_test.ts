@@ -181,6 +181,8 @@ pure("a deployment status validates every field", () => {
       savedAt: "2026-11-30T07:30:00.000Z",
     }],
     moreSavedEdits: 1,
+    stopping: [{ container: "app", until: "2026-11-30T07:40:00.000Z" }],
+    killed: [{ container: "db", at: "2026-11-30T07:30:00.000Z", stopTimeoutSeconds: 10 }],
     excusedExitAt: "2026-11-30T07:30:00.000Z",
     bootId: "boot-1",
     containers,

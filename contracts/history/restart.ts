@@ -19,6 +19,8 @@ export const RESTART_REQUEST_MAX_BYTES = 1_024;
 export const RESTART_ANSWER_MAX_BYTES = 16 * 1_024;
 /** How long after a request a device may still begin the restart, in ms. */
 export const RESTART_BEGINS_WITHIN_MS = 30_000;
+/** How long after beginning a restart a device answers although containers are still stopping, in ms. */
+export const RESTART_ANSWERS_EARLY_MS = 35_000;
 
 const target = {
   deployment: described("The name of the deployment.", resourceName),
@@ -59,6 +61,11 @@ export const restartAnswer = object({
   waiting: described(
     "The containers that it has stopped, and starts once their dependencies allow it.",
     containerNames,
+  ),
+  stopSecondsLeft: described(
+    "Set if the device answers early, because containers are still stopping: how long the present stop may yet " +
+      "take. The restart goes on, and 'waiting' names all its containers.",
+    optional(integer(0)),
   ),
   problem: described("What went wrong.", optional(problem)),
 });

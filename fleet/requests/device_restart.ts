@@ -8,9 +8,9 @@ import { decodeBytes } from "../../contracts/core/codec.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { type ChangeAuthor, HISTORY_SCHEMA } from "../../contracts/history/history_records.ts";
-import { CONTAINER_STOP_MAX_S } from "../../contracts/core/limits.ts";
 import {
   RESTART_ANSWER_MAX_BYTES,
+  RESTART_ANSWERS_EARLY_MS,
   RESTART_BEGINS_WITHIN_MS,
   RESTART_SCHEMA,
   restartAnswer,
@@ -31,7 +31,7 @@ const START_WAIT_MS = 30_000;
  * How long a client waits for a restart, in ms, in addition to its timeout. The device needs time to begin the restart,
  * to stop a frozen container, and to start the container again.
  */
-const RESTART_WAIT_MS = RESTART_BEGINS_WITHIN_MS + CONTAINER_STOP_MAX_S * 1_000 + START_WAIT_MS;
+const RESTART_WAIT_MS = RESTART_BEGINS_WITHIN_MS + RESTART_ANSWERS_EARLY_MS + START_WAIT_MS;
 
 const PROBLEM_CODES = { NotFound: "E_NOT_FOUND", Busy: "E_STATE", Failed: "E_RESTART", Exited: "E_RESTART" } as const;
 
@@ -50,7 +50,7 @@ interface RestartOutput extends RequestOutput {
 /**
  * Restarts containers on a device, and prints which ones.
  *
- * @throws {FleetError} unless the device has restarted them all
+ * @throws {FleetError} unless the device has restarted them all, or is still stopping them
  */
 export async function requestRestart(
   { author, deviceId, target, timeoutMs }: Restart,
@@ -86,9 +86,13 @@ export async function requestRestart(
     await record("Refused", message);
     throw requests.error("E_DEVICE_OFFLINE", message);
   }
-  const { problem, restarted, waiting } = decodeBytes(restartAnswer, bytes, RESTART_ANSWER_MAX_BYTES);
+  const { problem, restarted, stopSecondsLeft, waiting } = decodeBytes(restartAnswer, bytes, RESTART_ANSWER_MAX_BYTES);
   if (problem === undefined) await record("Restarted");
   else await record(PROBLEM_CODES[problem.reason] === "E_RESTART" ? "Failed" : "Refused", problem.message);
+  if (stopSecondsLeft !== undefined) {
+    const left = `which may take another ${stopSecondsLeft} s`;
+    return await output.out(`${what} is still stopping, ${left}, and then starts again: ${whereToLook}\n`);
+  }
   const done = target.recreate ? "recreated" : "restarted";
   const lines = [
     ...restarted.map((name) => `${target.deployment}/${name} ${done} on ${deviceId}\n`),

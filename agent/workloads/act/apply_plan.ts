@@ -55,8 +55,8 @@ export async function applyPlan(plan: PassPlan, options: PlanOptions): Promise<P
  * Whether the rest of the plan must be abandoned, for example because the desired state has changed. It is checked
  * before each action, because the previous action can take minutes.
  */
-function isStale({ desired }: PassPlan, { gate, desiredState, outage, signal }: PlanOptions): boolean {
-  return !gate.isOpen || signal.aborted || desiredState() !== desired || outage.isOngoing;
+function isStale({ desired }: PassPlan, { gate, desiredState, outage, signal, suspended }: PlanOptions): boolean {
+  return !gate.isOpen || signal.aborted || desiredState() !== desired || outage.isOngoing || suspended.hasWaited;
 }
 
 interface UpkeepOutcome {
@@ -67,7 +67,7 @@ interface UpkeepOutcome {
 
 async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<UpkeepOutcome | "stale"> {
   const { changes, clock, onApplied, restarts, upkeepAttempts } = options;
-  const mustWait = (slot: SlotPlan) => restarts.isBackingOff(slot) || changes.awaitsPort(slot);
+  const mustWait = (slot: SlotPlan) => restarts.isBackingOff(slot) || changes.awaitsOthers(slot);
   const isBackingOff = (slot: SlotPlan) => upkeepAttempts.isBackingOff(slot, clock.monotonicMs());
   const due = plan.upkeep.filter((slot) => slot.steps.length > 0 && !mustWait(slot));
   /** For each new deployment's ID, whether all its images are on the device. Its containers wait until they are. */
@@ -174,7 +174,7 @@ async function applyChanges(plan: PassPlan, touched: ReadonlySet<string>, option
     }
     const isTooLate = () => changes.isTooLate(change, plan.desired);
     const applied = await changes.apply(change, { ...options, isTooLate });
-    // Null means that the new containers' trial continues in the background. It wakes the workload loop when it ends.
+    // Null means that the change continues in the background. It wakes the workload loop when it ends.
     if (applied === null) continue;
     onApplied(applied);
     if (applied.kind === "done" || applied.kind === "rolled-back" || applied.kind === "failed") outcome = "changed";

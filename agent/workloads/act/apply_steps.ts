@@ -24,6 +24,7 @@ import { checkoutRequests } from "./check_out.ts";
 import { isComplete, type StopContainers, type StopTarget } from "./container_stops.ts";
 import type { DeliveredSecrets } from "./delivered_secrets.ts";
 import { canRepair } from "./repair_check.ts";
+import type { SuspendedWork } from "./suspended_work.ts";
 
 /** Delay before checking containers after a change, in ms: most broken ones exit by then. */
 export const WORKLOAD_SETTLE_MS = 5_000;
@@ -46,6 +47,7 @@ export interface ApplyOptions {
   readonly puller: ImagePuller;
   readonly secrets: Pick<DeliveredSecrets, "provide">;
   readonly stopContainers: StopContainers;
+  readonly suspended: Pick<SuspendedWork, "hasWaited">;
   readonly survey: Pick<ContainerSurvey, "recordCreation" | "recordRefusedRemoval" | "volumesOf">;
   /**
    * The plans of all containers. The repair of a damaged image must check every container that shares the damaged

@@ -18,10 +18,13 @@ import { stopOrder } from "../plan/stop_order.ts";
 
 /** How long an exiting agent still works on stops, in ms. That is enough for a short one. */
 const EXIT_WAIT_MS = (CONTAINER_STOP_SHORT_S + 2) * 1_000;
-/** How long most containers take to stop at most, in ms. An exiting agent waits no longer for one with a long timeout. */
-export const QUICK_STOP_MS = 5_000;
+/**
+ * The time within which most containers stop, in ms. The loop waits no longer for a stop before it goes on with other
+ * work. Nor does an exiting agent, if the container has a long timeout.
+ */
+const QUICK_STOP_MS = 5_000;
 /** How long a kill is reported, in ms, unless the container stops in time before that. */
-const KILL_SHOWN_MS = 30 * 86_400_000;
+const KILL_SHOWN_MS = 7 * 86_400_000;
 
 export interface StopTarget {
   readonly container: EngineContainer;
@@ -55,8 +58,10 @@ interface ContainerStopsOptions {
   readonly clock: Clock;
   readonly log: Logger;
   readonly onProgress: () => void;
-  /** Called when a container has had its signal, with its stop timeout. */
-  readonly onSignalled: (timeoutS: number) => void;
+  /** Saves {@link ContainerStops.kept}. */
+  readonly save: () => Promise<boolean>;
+  /** Makes the loop run a pass, which saves and reports the stops. */
+  readonly wake: () => void;
 }
 
 type Kept = Pick<KeptWorkloads, "kills" | "stops">;
@@ -119,17 +124,29 @@ export class ContainerStops {
     this.#exiting.abort();
   }
 
-  readonly stopInOrder: StopContainers = async <T extends StopTarget>(
+  /**
+   * See {@link StopContainers}.
+   *
+   * @param onSlow Called if the stops take so long that the loop should go on without them
+   */
+  async stopInOrder<T extends StopTarget>(
     targets: readonly T[],
     isCancelled = () => false,
-  ) => {
+    onSlow: () => void,
+  ): Promise<Stopped<T>> {
+    let isSlow = false;
+    using _timer = this.#after(QUICK_STOP_MS, () => {
+      isSlow = true;
+      onSlow();
+    });
+    const onNews = () => void (isSlow && this.#options.wake());
     const stopped = { killed: [] as T[], failures: new Map<T, unknown>(), skipped: [] as T[], isHandedOver: false };
     const outOfTime = new AbortController();
     using _ = this.#abortAfterExit(EXIT_WAIT_MS, outOfTime);
     const stopOne = async (one: T) => {
       if (isCancelled() || stopped.isHandedOver || outOfTime.signal.aborted) return void stopped.skipped.push(one);
       try {
-        const outcome = await this.#stop(one, outOfTime.signal);
+        const outcome = await this.#stop(one, outOfTime.signal, onNews);
         if (outcome === "killed") stopped.killed.push(one);
         if (outcome === "handed-over") stopped.isHandedOver = true;
       } catch (error) {
@@ -139,6 +156,7 @@ export class ContainerStops {
         if (error.code === "E_ENGINE_UNREACHABLE") isCancelled = () => true;
       }
       this.#options.onProgress();
+      onNews();
     };
     const order = stopOrder(targets, this.#listed);
     const stops = new Map<T, Promise<void>>();
@@ -149,10 +167,10 @@ export class ContainerStops {
     };
     await Promise.all(targets.map(stopOf));
     return stopped;
-  };
+  }
 
-  async #stop({ container, isKilled }: StopTarget, outOfTime: AbortSignal) {
-    const { clock, engine, onSignalled } = this.#options;
+  async #stop({ container, isKilled }: StopTarget, outOfTime: AbortSignal, onNews: () => void) {
+    const { clock, engine, save } = this.#options;
     const run = runOf(container);
     if (container.state === "paused") await engine.unpause(container.id);
     // The process of a stuck container is gone, so there is nothing to wait for.
@@ -168,8 +186,11 @@ export class ContainerStops {
       onSignalled: ({ leftMs, timeoutS }) => {
         const endsAtMs = earlier?.endsAtMs ?? Math.max(0, Math.round(clock.nowMs() + leftMs));
         this.#begun.set(run, { run, slot: slotOf(container), endsAtMs, timeoutS });
-        if (timeoutS > CONTAINER_STOP_SHORT_S) listeners.use(this.#abortAfterExit(QUICK_STOP_MS, handOver));
-        onSignalled(timeoutS);
+        onNews();
+        if (timeoutS <= CONTAINER_STOP_SHORT_S) return;
+        listeners.use(this.#abortAfterExit(QUICK_STOP_MS, handOver));
+        // An unexpected error reaches the loop through its own next write.
+        save().catch(() => {});
       },
     };
     this.#awaited.add(run);
@@ -189,12 +210,16 @@ export class ContainerStops {
 
   /** Aborts a controller once the agent has been exiting for `delayMs`, unless the result is disposed before. */
   #abortAfterExit(delayMs: number, controller: AbortController): Disposable {
-    const disposed = new AbortController();
     const timer = new DisposableStack();
-    timer.defer(() => disposed.abort());
-    const wait = () => this.#options.clock.sleep(delayMs, disposed.signal).then(() => controller.abort(), () => {});
-    timer.use(onAbort(this.#exiting.signal, wait));
+    timer.use(onAbort(this.#exiting.signal, () => timer.use(this.#after(delayMs, () => controller.abort()))));
     return timer;
+  }
+
+  /** Calls `action` after a delay, unless the result is disposed before. */
+  #after(delayMs: number, action: () => void): Disposable {
+    const disposed = new AbortController();
+    this.#options.clock.sleep(delayMs, disposed.signal).then(action, () => {});
+    return { [Symbol.dispose]: () => disposed.abort() };
   }
 
   #noteKill({ labels }: EngineContainer, { endsAtMs, slot, timeoutS }: KeptStop): void {
@@ -207,8 +232,12 @@ export class ContainerStops {
   }
 }
 
-function slotOf({ labels }: EngineContainer): string {
-  return slotKey(labels[LABELS.deploymentId] ?? "", labels[LABELS.container] ?? "");
+export function deploymentIdOf({ labels }: EngineContainer): string {
+  return labels[LABELS.deploymentId] ?? "";
+}
+
+function slotOf(container: EngineContainer): string {
+  return slotKey(deploymentIdOf(container), container.labels[LABELS.container] ?? "");
 }
 
 /** Whether every container that could be stopped has stopped. */

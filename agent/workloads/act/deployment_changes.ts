@@ -10,7 +10,9 @@ import type { Ownership } from "../container_labels.ts";
 import type { DesiredState } from "../desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "../kept_workloads.ts";
 import { commitSwitch } from "../plan/deployment_record.ts";
+import { type Leaving, needsWhatLeaves } from "../plan/leaving_deployments.ts";
 import { type ChangePlan, wantsFreedPort } from "../plan/plan_change.ts";
+import { isRemoved } from "../plan/plan_containers.ts";
 import type { PassPlan, Trial } from "../plan/plan_pass.ts";
 import type { RecordsPlan } from "../plan/plan_records.ts";
 import { withSuccessorRun } from "../plan/plan_reruns.ts";
@@ -18,6 +20,7 @@ import type { SlotPlan } from "../plan/plan_slots.ts";
 import { hasMissedWindow } from "../plan/start_deadline.ts";
 import { applyChange, type ChangeOptions } from "./apply_change.ts";
 import type { Applied } from "./apply_steps.ts";
+import type { ContainerStops } from "./container_stops.ts";
 import type { AnnounceStop } from "./planned_stops.ts";
 import { SlotAttempts, type SlotAttemptsOptions } from "./slot_attempts.ts";
 
@@ -37,6 +40,8 @@ interface DeploymentChangesOptions {
   readonly log: Logger;
   readonly backoff: SlotAttemptsOptions;
   readonly announceStop: AnnounceStop;
+  readonly stops: Pick<ContainerStops, "stopInOrder">;
+  readonly wake: () => void;
   /**
    * Saves the state that the next agent process needs ({@link DeploymentChanges.kept}).
    *
@@ -62,6 +67,8 @@ export class DeploymentChanges {
   readonly #options: DeploymentChangesOptions;
   #records = new Map<string, DeploymentRecord>();
   readonly #trials = new Map<string, RunningTrial>();
+  /** The removed deployments that still have containers, keyed by deployment ID. */
+  #leaving = new Map<string, Leaving & { readonly isStopping: boolean }>();
 
   constructor(options: DeploymentChangesOptions) {
     this.#options = options;
@@ -104,8 +111,10 @@ export class DeploymentChanges {
    * Replaces the deployments' records with the planned ones, and cancels the trials of workloads that are no longer
    * desired.
    */
-  follow({ cancelledTrials, changes, desired }: PassPlan, { records, rollbacks }: RecordsPlan): void {
+  follow(plan: PassPlan, { records, rollbacks }: RecordsPlan): void {
     const { clock, log } = this.#options;
+    const { cancelledTrials, changes, desired } = plan;
+    this.#followRemovals(plan);
     for (const id of cancelledTrials) this.#trials.get(id)?.cancel();
     this.#records = new Map(records);
     for (const { name, takenBack } of rollbacks) {
@@ -114,6 +123,14 @@ export class DeploymentChanges {
     // `observe` forgets the failures of changes that are no longer planned. So call it only if the desired state is
     // complete. Otherwise a change could be missing by accident, and the agent would forget that it was rolled back.
     if (desired.whole) this.attempts.observe(changes.flatMap(({ slots }) => slots), clock.monotonicMs());
+  }
+
+  #followRemovals({ desired, slots, stopping }: PassPlan): void {
+    const owners = slots.map(({ owner }) => owner).filter(({ deploymentId }) => isRemoved(desired, deploymentId));
+    this.#leaving = new Map(owners.map(({ deployment: name, deploymentId: id }) => {
+      const containers = this.#records.get(id)?.current?.containers ?? this.#leaving.get(id)?.containers;
+      return [id, { name, containers, isStopping: stopping.has(id) || this.#trials.has(id) }];
+    }));
   }
 
   /**
@@ -130,28 +147,31 @@ export class DeploymentChanges {
   isDue({ isBlocked, isResumed, slots }: ChangePlan): boolean {
     const nowMs = this.#options.clock.monotonicMs();
     const mustWait = (slot: SlotPlan) =>
-      this.attempts.isBackingOff(slot, nowMs) || this.attempts.isRolledBack(slot.owner, nowMs) || this.awaitsPort(slot);
+      this.attempts.isBackingOff(slot, nowMs) || this.attempts.isRolledBack(slot.owner, nowMs) ||
+      this.awaitsOthers(slot);
     return isResumed || !isBlocked && !slots.some(mustWait);
   }
 
   /**
-   * Whether a container must wait for a host port. If another deployment's update has freed the port, the port stays
-   * reserved until that update's trial ends. A rollback would need the port again.
+   * Whether a container must wait for another deployment. One that is being removed keeps its names, ports and volumes
+   * until it has stopped. A port that an update has freed stays reserved until that update's trial ends, because a
+   * rollback would need the port again.
    */
-  awaitsPort(slot: SlotPlan): boolean {
+  awaitsOthers(slot: SlotPlan): boolean {
+    if (this.#leaving.values().some((leaving) => leaving.isStopping && needsWhatLeaves(slot, leaving))) return true;
     return [...this.#trials].some(([id, { change }]) => id !== slot.owner.deploymentId && wantsFreedPort(slot, change));
   }
 
   /**
    * Runs a change, and keeps the deployment's record up to date.
    *
-   * @returns the result, or null if the change's trial continues in the background
+   * @returns the result, or null if the change continues in the background, with a slow stop or with its trial
    */
   async apply(
     change: ChangePlan,
     options: Omit<ChangeOptions, "begin" | "noteRun" | "commit" | "abandon" | "onStarted" | "cancelled">,
   ): Promise<Applied | null> {
-    const { announceStop, clock, onEnd } = this.#options;
+    const { announceStop, clock, onEnd, stops, wake } = this.#options;
     const { deploymentId, workload } = change;
     const cancelling = new AbortController();
     const started = Promise.withResolvers<null>();
@@ -162,6 +182,7 @@ export class DeploymentChanges {
       return [slot.key, failure?.serving === undefined ? null : failure];
     }));
     let isRemembered = false;
+    let hasStarted = false;
     const applying = applyChange(change, {
       ...options,
       begin: () => announceStop({ kind: "change", change }),
@@ -178,7 +199,13 @@ export class DeploymentChanges {
         isRemembered = true;
         await announceStop({ kind: "abandoned-change", change });
       },
-      onStarted: () => started.resolve(null),
+      stopContainers: (targets, isCancelled) => stops.stopInOrder(targets, isCancelled, () => started.resolve(null)),
+      onStarted: () => {
+        // After a slow stop, the pass that began the change is long over.
+        if (!hasStarted && this.#trials.has(deploymentId)) wake();
+        hasStarted = true;
+        started.resolve(null);
+      },
       cancelled: cancelling.signal,
     }).then((applied) => {
       if (!isRemembered || applied.kind === "rolled-back" && applied.isDown) this.#remember(change, applied);

@@ -4,20 +4,19 @@
  *
  * @module
  */
-import { CONTAINER_STOP_SHORT_S } from "../../../contracts/core/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ExposedBinds } from "../../podman/volumes/exposed_binds.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
-import { withProgress } from "../../podman/with_progress.ts";
 import type { Blockers } from "../../reporting/heartbeat.ts";
 import type { Applied } from "../act/apply_steps.ts";
 import { Cleanup } from "../act/cleanup.ts";
-import { ContainerStops } from "../act/container_stops.ts";
+import { ContainerStops, deploymentIdOf, type StopContainers } from "../act/container_stops.ts";
 import { DeliveredSecrets, type ReadDelivered } from "../act/delivered_secrets.ts";
 import { DeploymentChanges } from "../act/deployment_changes.ts";
 import { stopAnnouncer } from "../act/planned_stops.ts";
 import { SlotAttempts, type SlotAttemptsOptions } from "../act/slot_attempts.ts";
+import { SuspendedWork } from "../act/suspended_work.ts";
 import type { DesiredState } from "../desired_state.ts";
 import type { FormerIds } from "../former_ids.ts";
 import { FetchedImages } from "../images/fetched_images.ts";
@@ -122,13 +121,12 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   const prefetch = new Prefetch(engine.imageStore, puller, clock);
   const fetching = { secrets, pullReports, images, puller, prefetch };
 
-  const stops = new ContainerStops({
-    ...options,
-    // An unexpected error of the write reaches the loop through its next one.
-    onSignalled: (timeoutS) => void (timeoutS > CONTAINER_STOP_SHORT_S && save().catch(() => {})),
-  });
-  const stopContainers: typeof stops.stopInOrder = (targets, isCancelled) =>
-    withProgress(clock, options.onProgress, () => stops.stopInOrder(targets, isCancelled));
+  const stops = new ContainerStops({ ...options, save, wake });
+  const suspended = new SuspendedWork(wake);
+  const stopContainers: StopContainers = (targets, isCancelled) => {
+    const deploymentIds = targets.map(({ container }) => deploymentIdOf(container));
+    return suspended.waitFor(deploymentIds, (onSlow) => stops.stopInOrder(targets, isCancelled, onSlow));
+  };
   const upkeepAttempts = new SlotAttempts(backoff);
   const comebacks = new Comebacks(clock);
   const announceStop = stopAnnouncer({
@@ -137,19 +135,26 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
     keepReady: (deploymentId) => comebacks.expect(deploymentId),
     updateRecord: (deploymentId, amend) => changes.update(deploymentId, amend),
   });
-  const changes: DeploymentChanges = new DeploymentChanges({ ...options, announceStop, save, onEnd: onTrialEnd });
+  const changes: DeploymentChanges = new DeploymentChanges({
+    ...options,
+    announceStop,
+    save,
+    stops,
+    wake,
+    onEnd: onTrialEnd,
+  });
   const cleanup = new Cleanup({ ...options, changes, images, puller, secrets, volumes });
   const onApplied = (applied: Applied) => {
     cleanup.note(applied);
     if (applied.kind === "unreachable") outage.recordFailure(applied.error);
   };
-  const acting = { upkeepAttempts, changes, cleanup, onApplied, stops, stopContainers };
+  const acting = { upkeepAttempts, changes, cleanup, onApplied, stops, stopContainers, suspended };
 
-  const requestedRestarts = new RequestedRestarts({ ...options, announceStop, changes, downtimes });
+  const requestedRestarts = new RequestedRestarts({ ...options, announceStop, changes, downtimes, stops, suspended });
   const remedies = {
     requestedRestarts,
     fullLayers: new FullLayers({ changes, images, restarter: requestedRestarts }),
-    crashLoops: new CrashLoops({ ...options, identities, stopContainers }, restarts),
+    crashLoops: new CrashLoops({ ...options, identities, stopContainers, suspended }, restarts),
     lateDns: new LateDns({ ...options, announceStop, changes, identities, stopContainers }),
     misplaced: new MisplacedContainers({ ...options, announceStop, identities, stopContainers }),
     upkeepSources: new MissingSources(upkeepAttempts),

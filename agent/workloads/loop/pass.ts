@@ -27,6 +27,8 @@ import type { LoopParts } from "./loop_parts.ts";
 type NextPass = "at-once" | "when-due";
 
 export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<NextPass> {
+  // The work comes before the listing, because its application is down.
+  if (await parts.suspended.resume()) parts.lookAgainIn(WORKLOAD_SETTLE_MS);
   const observed = await observe(parts, signal);
   if (observed === null) return "when-due";
 
@@ -34,7 +36,7 @@ export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<Ne
   const { mustReplan } = remember(plan, parts);
   if (mustReplan) return "at-once";
 
-  const outcome = await act(plan, parts, signal);
+  const outcome = await parts.suspended.run(() => act(plan, parts, signal)) ?? "changed";
   if (outcome === "changed") return "at-once";
   // `stale` means that the plan was abandoned. If a new desired state was the cause, plan again at once. Otherwise
   // wait: either Podman is unreachable or changes are forbidden for now, so a new plan would be abandoned too.
@@ -72,7 +74,8 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   const news = secrets.takeChanges(desired);
   upkeepAttempts.renew(news);
   changes.attempts.renew(news);
-  return { desired, containers, trials, records: changes.records, damage: damageFacts(parts), isSaved };
+  const stopping = parts.suspended.deploymentIds;
+  return { desired, containers, trials, stopping, records: changes.records, damage: damageFacts(parts), isSaved };
 }
 
 function damageFacts({ changes, survey }: LoopParts): DamageFacts {
@@ -93,7 +96,7 @@ function damageFacts({ changes, survey }: LoopParts): DamageFacts {
 function remember(plan: PassPlan, parts: LoopParts): { mustReplan: boolean } {
   const { changes, clock, comebacks, downtimes, restarts, upkeepAttempts } = parts;
   const nowMs = clock.monotonicMs();
-  upkeepAttempts.observe(plan.upkeep, nowMs);
+  upkeepAttempts.observe([...plan.upkeep, ...plan.frozen], nowMs);
   downtimes.follow(plan);
   // Count container restarts first, because `planRecords` uses the restart counts to judge whether a workload is
   // healthy.
@@ -177,14 +180,20 @@ function releaseUnwanted(plan: PassPlan, { changes, identities, survey, volumes 
  */
 async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
   const { crashLoops, lateDns, misplaced, outdated, requestedRestarts, transfers } = parts;
-  // Addresses come first. Otherwise a restarted client could look up an address that is about to change.
-  if (await misplaced.tend(plan.upkeep)) return true;
-  if (await requestedRestarts.tend(plan.upkeep, parts)) return true;
-  if (await transfers.tend(plan, parts, (id) => servingView(id, plan, parts))) return true;
-  if (await tendReruns(plan, parts)) return true;
-  if (await crashLoops.tend(plan.upkeep)) return true;
-  if (await lateDns.tend(plan.containers)) return true;
-  return await outdated.tend(plan, parts);
+  const isAnyStopping = plan.stopping.size > 0 || plan.containers.some(({ state }) => state === "stopping");
+  const remedies = [
+    // Addresses come first. Otherwise a restarted client could look up an address that is about to change.
+    () => misplaced.tend(plan.upkeep),
+    () => requestedRestarts.tend(plan.upkeep, parts),
+    () => transfers.tend(plan, parts, (id) => servingView(id, plan, parts)),
+    () => tendReruns(plan, parts),
+    () => crashLoops.tend(plan.upkeep),
+    // That restart must cover all deployments at once, and must not overtake a stop that is under way.
+    () => !isAnyStopping && lateDns.tend(plan.containers),
+    () => outdated.tend(plan, parts),
+  ];
+  for (const remedy of remedies) if (await remedy() || parts.suspended.hasWaited) return true;
+  return false;
 }
 
 /**

@@ -3,7 +3,7 @@
  * schedules the iterations, and saves the loop's state in `workloads.json` so that it survives a restart of the agent.
  *
  * An iteration runs periodically, when the desired state changes, after the loop changes something, and when a retry is
- * due. Pulling images and watching new containers happen in the background, and wake the loop when they finish. A
+ * due. Pulling images, slow stops and watching new containers happen in the background, and wake the loop when they finish. A
  * failing deployment never delays another or stops the agent.
  *
  * @module
@@ -77,6 +77,7 @@ export class WorkloadLoop {
     this.#lookAgainIn(WORKLOAD_SETTLE_MS);
     signal.addEventListener("abort", () => this.#noteStop(), { once: true });
     await Promise.all([puller.run(signal), this.#runPasses(signal)]);
+    await this.#parts.suspended.finish();
     await Promise.all([...changes.trials.values()].map(({ ended }) => ended));
     this.#keptRestarts = restarts.kept;
     await this.#save();

@@ -100,7 +100,7 @@ export class PlannedDowntimes {
    * Begins the downtime of each new deployment. Also counts a container as started if no start is planned for it,
    * because Podman has started it at boot, it is a finished job, or a change has removed it.
    */
-  follow({ deployments, slots, trials }: PassPlan): void {
+  follow({ deployments, slots, stopping, trials }: PassPlan): void {
     for (const [id, { isNew, record }] of deployments) {
       if (!isNew) continue;
       this.begin(id, { kind: "containers", names: record.current?.containers.map(({ name }) => name) ?? [] });
@@ -114,6 +114,7 @@ export class PlannedDowntimes {
     ].map(({ key }) => key));
     for (const [deploymentId, { servers }] of this.#downtimes) {
       if (!deployments.has(deploymentId)) this.#downtimes.delete(deploymentId);
+      if (stopping.has(deploymentId)) continue;
       for (const container of servers.keys()) {
         if (!awaited.has(slotKey(deploymentId, container))) this.noteStart({ container, deploymentId });
       }

@@ -162,7 +162,7 @@ export class RestartCounts {
   }
 
   /** Updates the restart counts from Podman's latest container list. Forgets containers that are no longer wanted. */
-  observe({ containers: listed, deployments, upkeep: slots }: PassPlan): void {
+  observe({ containers: listed, deployments, frozen, upkeep: slots }: PassPlan): void {
     const watched = new Map<string, Watched>();
     for (const { owner, state, wanted } of slots) {
       if (state.kind !== "present" || wanted === undefined) continue;
@@ -185,7 +185,10 @@ export class RestartCounts {
       if (hasExcusedExit) this.noteExcusedExit(owner.deploymentId);
       watched.set(container.id, known ?? this.#beginWatching(owner.deploymentId, observation));
     }
-    const deploymentIds = new Set(slots.map(({ owner }) => owner.deploymentId));
+    for (const known of frozen.flatMap((slot) => this.#watchedOf(slot) ?? [])) {
+      watched.set(known.observation.container.id, known);
+    }
+    const deploymentIds = new Set([...slots, ...frozen].map(({ owner }) => owner.deploymentId));
     for (const id of this.#excusedAt.keys()) if (!deploymentIds.has(id)) this.#excusedAt.delete(id);
     this.#watched = watched;
     this.#observedMs = this.#clock.monotonicMs();
@@ -208,9 +211,12 @@ export class RestartCounts {
     // Restarts before the agent first listed the container may be months old, so they do not count as recent.
     const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0 };
     const mayHaveCrashed = earlier !== undefined || total > 0 && !observation.isExcused;
+    // The previous agent process has begun that stop.
+    const isStopping = container.state === "stopping";
     return {
       deploymentId,
-      observation,
+      observation: isStopping ? { ...observation, isDown: true } : observation,
+      ...isStopping && { stoppedRunS: container.startedAtS },
       doubtEndsMs: mayHaveCrashed ? this.#clock.monotonicMs() + RESTART_STABLE_MS : 0,
       total,
       notBeforeMs: -Infinity,

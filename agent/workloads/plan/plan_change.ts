@@ -189,7 +189,7 @@ export function wantsFreedPort({ wanted }: SlotPlan, { freedPorts }: ChangePlan)
   return wanted !== undefined && hostPortsOf(wanted).some((port) => freedPorts.includes(port));
 }
 
-function hostPortsOf(container: WorkloadContainer): string[] {
+export function hostPortsOf(container: WorkloadContainer): string[] {
   return containerContent(container).ports.map(({ hostPort, protocol }) => `${hostPort}/${protocol}`);
 }
 

@@ -3,7 +3,7 @@
  * effects.
  *
  * `plan_containers.ts` finds the steps that each container needs, and this file adds two restrictions. Containers of an
- * update on trial are left alone. And nothing is pruned while a desired deployment is missing or unusable, because it
+ * update on trial are left alone, and so is a deployment that waits for a slow stop. And nothing is pruned while a desired deployment is missing or unusable, because it
  * could need any image or volume.
  *
  * @module
@@ -35,6 +35,8 @@ export interface Observed {
    * containers could have changed since.
    */
   readonly trials: ReadonlyMap<string, Trial>;
+  /** The IDs of the deployments for which a restart, a transfer or the upkeep is waiting for a slow stop. */
+  readonly stopping: ReadonlySet<string>;
   /** The deployments' records, keyed by deployment ID. */
   readonly records: ReadonlyMap<string, DeploymentRecord>;
   readonly damage: DamageFacts;
@@ -42,9 +44,11 @@ export interface Observed {
   readonly isSaved: boolean;
 }
 
-export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "desired" | "trials"> {
+export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "desired" | "stopping" | "trials"> {
   /** The per-container plans (`slots`) that are safe to execute now, because they do not interfere with a trial. */
   readonly upkeep: readonly SlotPlan[];
+  /** The plans of the `stopping` deployments. Their work is half done, so nothing is concluded from them. */
+  readonly frozen: readonly SlotPlan[];
   /** The deployment updates that are either on trial or waiting to start. */
   readonly changes: readonly ChangePlan[];
   /** The items of `changes` whose trial has not started yet. */
@@ -73,13 +77,15 @@ export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "
 }
 
 export function planPass(deviceId: string, observed: Observed): PassPlan {
-  const { containers, damage, desired, isSaved, records, trials } = observed;
+  const { containers, damage, desired, isSaved, records, stopping, trials } = observed;
   // Repair damaged containers only once `workloads.json` lists their volumes (`isSaved`). A repair removes a container
   // before it creates the replacement, and in between only that file records the container's anonymous volumes.
   const plan = planContainers(deviceId, desired, containers, records, isSaved ? damage : withoutRepairs(damage));
-  const upkeep = slotsOutside(trials, plan.slots);
+  const isFrozen = ({ owner }: SlotPlan) => stopping.has(owner.deploymentId);
+  const frozen = plan.slots.filter(isFrozen);
+  const upkeep = slotsOutside(trials, plan.slots).filter((slot) => !isFrozen(slot));
   const changes = changesOf(plan, trials);
-  const pendingChanges = changes.filter(({ deploymentId }) => !trials.has(deploymentId));
+  const pendingChanges = changes.filter(({ deploymentId }) => !trials.has(deploymentId) && !stopping.has(deploymentId));
   const incoming = changes.flatMap((change) => change.incoming);
   const isAllKnown = desired.whole && plan.leftAlone.size === 0;
   return {
@@ -87,14 +93,16 @@ export function planPass(deviceId: string, observed: Observed): PassPlan {
     containers,
     desired,
     trials,
+    stopping,
     upkeep,
+    frozen,
     changes,
     pendingChanges,
     cancelledTrials: [...trials].filter(([, { change }]) => isUnwanted(change, desired, plan)).map(([id]) => id),
     pullKeys: [...upkeep.map(({ key }) => key), ...incoming.map(pullKeyOf)],
-    wantedImages: imagesOf([...upkeep, ...incoming]),
+    wantedImages: imagesOf([...upkeep, ...frozen, ...incoming]),
     isAllKnown,
-    mayPrune: isAllKnown && trials.size === 0,
+    mayPrune: isAllKnown && trials.size === 0 && stopping.size === 0,
     isSettling: upkeep.some((slot) => slot.awaitsOthers || awaitsHealth(slot)) ||
       pendingChanges.some(awaitsContainer) ||
       [...trials.values()].some(({ change }) => mayOutlastChecks(change)),

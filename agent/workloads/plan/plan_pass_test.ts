@@ -22,7 +22,7 @@ const NEXT_WEB = entryOf(1, [NEXT_APP, DB], 2);
 function planFor(desired: DesiredState, changes: Partial<Observed> = {}): PassPlan {
   const containers = [madeFrom(WEB, APP), madeFrom(WEB, DB)];
   const observed = { desired, containers, trials: new Map(), records: recordsOf(WEB), damage: NO_DAMAGE };
-  return planPass(DEVICE_ID, { ...observed, isSaved: true, ...changes });
+  return planPass(DEVICE_ID, { ...observed, stopping: new Set(), isSaved: true, ...changes });
 }
 
 /** The same device once it has begun the trial of another entry. */

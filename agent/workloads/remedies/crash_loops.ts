@@ -16,6 +16,7 @@ import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import { stopOne } from "../act/apply_steps.ts";
 import type { StopContainers } from "../act/container_stops.ts";
+import type { SuspendedWork } from "../act/suspended_work.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { ContainerIdentities } from "../observe/container_identities.ts";
 import type { ContainerBackoff, RestartCounts } from "../observe/restart_counts.ts";
@@ -24,6 +25,7 @@ import type { SlotPlan } from "../plan/plan_slots.ts";
 interface CrashLoopsOptions {
   readonly engine: Pick<ContainerEngine, "isDiskFull">;
   readonly stopContainers: StopContainers;
+  readonly suspended: Pick<SuspendedWork, "hasWaited">;
   readonly identities: Pick<ContainerIdentities, "start">;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly gate: MutationGate;
@@ -48,12 +50,13 @@ export class CrashLoops {
    * @returns true if any container was stopped or restarted, so that the caller must list the containers again
    */
   async tend(slots: readonly SlotPlan[]): Promise<boolean> {
-    const { clock, engine } = this.#options;
+    const { clock, engine, suspended } = this.#options;
     this.#roomSinceMs = engine.isDiskFull() ? Infinity : Math.min(this.#roomSinceMs, clock.monotonicMs());
     let changed = false;
     for (const slot of slots) {
       const backoff = this.#restarts.beginBackoff(slot, this.#trustsHealth(slot));
       if (backoff !== undefined && await this.#backOff(slot, backoff)) changed = true;
+      if (suspended.hasWaited) break;
     }
     return changed;
   }

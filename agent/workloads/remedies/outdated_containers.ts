@@ -85,7 +85,10 @@ export class OutdatedContainers {
     // Deployments on trial are skipped, because restarting any of their containers could fail the trial.
     const slots = upkeep.filter(({ owner }) => !trials.has(owner.deploymentId));
     const outdated = await this.#find(slots, plan, options);
-    for (const [slot, remedy] of outdated) await this.#restarter.restartSlot(slot, remedy, slots, options);
+    for (const [slot, remedy] of outdated) {
+      await this.#restarter.restartSlot(slot, remedy, slots, options);
+      if (options.suspended.hasWaited) break;
+    }
     return outdated.size > 0;
   }
 

@@ -9,16 +9,23 @@
  */
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
-import type { RestartAnswer, RestartTarget } from "../../../contracts/history/restart.ts";
+import {
+  RESTART_ANSWERS_EARLY_MS,
+  RESTART_SCHEMA,
+  type RestartAnswer,
+  type RestartTarget,
+} from "../../../contracts/history/restart.ts";
 import { pause } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import type { ApplyOptions } from "../act/apply_steps.ts";
+import { type ApplyOptions, CONTAINER_LOOK_MS } from "../act/apply_steps.ts";
+import type { ContainerStops } from "../act/container_stops.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import type { AnnounceStop } from "../act/planned_stops.ts";
+import type { SuspendedWork } from "../act/suspended_work.ts";
 import { type ListingOptions, listOwn } from "../former_ids.ts";
 import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
-import { exitOf, planRestart, refusal, switchRefusal } from "../plan/plan_restart.ts";
+import { exitOf, planRestart, refusal, type RestartPlan, switchRefusal } from "../plan/plan_restart.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
 
@@ -28,6 +35,8 @@ interface RequestedRestartsOptions extends ListingOptions {
   readonly clock: Clock;
   readonly downtimes: Pick<PlannedDowntimes, "excuses">;
   readonly log: Logger;
+  readonly stops: Pick<ContainerStops, "stopsOf">;
+  readonly suspended: Pick<SuspendedWork, "deploymentIds">;
   /** How long a restarted container must run to count as staying up. */
   readonly provenMs: number;
 }
@@ -42,7 +51,10 @@ export interface Remedy {
 interface Request {
   readonly target: RestartTarget;
   readonly answer: (outcome: RestartOutcome) => void;
-  isTaken: boolean;
+  /** Aborts when the loop has picked up the request. */
+  readonly taken: AbortController;
+  /** Set once the restart has begun. */
+  plan?: RestartPlan;
 }
 
 function refusalOutcome(answer: RestartAnswer): RestartOutcome {
@@ -59,21 +71,23 @@ export class RequestedRestarts {
 
   /**
    * Asks the agent's container loop to restart `target`, and waits for the result. Answers `Busy` if the loop has not
-   * picked up the request when `withinMs` has passed or the signal aborts.
+   * picked up the request when `withinMs` has passed or the signal aborts. During a long stop it answers early, and the
+   * restart goes on.
    */
   async ask(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
     if (this.#request !== undefined) return refusal("Busy", "another restart is under way");
     const switching = this.#switchRefusal(target);
     if (switching !== undefined) return switching;
     const answered = Promise.withResolvers<RestartOutcome>();
-    const request = this.#request = { target, answer: answered.resolve, isTaken: false as boolean };
+    const taken = new AbortController();
+    const request: Request = this.#request = { target, answer: answered.resolve, taken };
     const ended = new AbortController();
     try {
-      await Promise.race([
-        answered.promise,
-        pause(this.#options.clock, withinMs, AbortSignal.any([signal, ended.signal])),
-      ]);
-      if (request.isTaken) return await this.#verifyStarted(target, await answered.promise, signal);
+      await pause(this.#options.clock, withinMs, AbortSignal.any([signal, taken.signal]));
+      if (taken.signal.aborted) {
+        const outcome = await Promise.race([answered.promise, this.#earlyOutcome(request, ended.signal)]);
+        return await this.#verifyStarted(target, outcome, signal);
+      }
       return refusal("Busy", "its agent is busy with other containers, is stopping, or cannot reach Podman");
     } finally {
       ended.abort();
@@ -81,8 +95,30 @@ export class RequestedRestarts {
     }
   }
 
+  /** Resolves if the restart is still waiting for a stop when its client needs an answer. Rejects once `ended` aborts. */
+  async #earlyOutcome(request: Request, ended: AbortSignal): Promise<RestartOutcome> {
+    const { clock, stops, suspended } = this.#options;
+    await clock.sleep(RESTART_ANSWERS_EARLY_MS, ended);
+    while (!request.plan || !suspended.deploymentIds.has(request.plan.deploymentId)) {
+      await clock.sleep(CONTAINER_LOOK_MS, ended);
+    }
+    const { containers, deploymentId } = request.plan;
+    const leftMs = Math.max(0, ...stops.stopsOf(deploymentId).map(({ endsAtMs }) => endsAtMs - clock.nowMs()));
+    const names = containers.map(({ name }) => name);
+    const answer = {
+      schema: RESTART_SCHEMA,
+      restarted: [],
+      waiting: names,
+      stopSecondsLeft: Math.ceil(leftMs / 1_000),
+    };
+    return { answer, started: new Map() };
+  }
+
   #switchRefusal({ deployment }: RestartTarget): RestartAnswer | undefined {
-    return switchRefusal(deployment, this.#options.changes.records.values());
+    const { changes: { records }, suspended } = this.#options;
+    const isStopping = suspended.deploymentIds.values().some((id) => records.get(id)?.name === deployment);
+    if (isStopping) return refusal("Busy", `${deployment} is still stopping; try again afterwards`);
+    return switchRefusal(deployment, records.values());
   }
 
   /** Waits a while after a restart, and adds an `Exited` problem to the answer if a container has not stayed up. */
@@ -120,11 +156,11 @@ export class RequestedRestarts {
    */
   async tend(slots: readonly SlotPlan[], options: ApplyOptions): Promise<boolean> {
     const request = this.#request;
-    if (request === undefined || request.isTaken) return false;
-    request.isTaken = true;
+    if (request === undefined || request.taken.signal.aborted) return false;
+    request.taken.abort();
     let outcome = refusalOutcome(refusal("Failed", "the agent has met an internal error"));
     try {
-      outcome = await this.#restart(request.target, "on request", slots, options);
+      outcome = await this.#restart(request.target, "on request", slots, options, (plan) => request.plan = plan);
       return true;
     } finally {
       request.answer(outcome);
@@ -147,10 +183,12 @@ export class RequestedRestarts {
     why: string,
     slots: readonly SlotPlan[],
     options: ApplyOptions,
+    onPlanned?: (plan: RestartPlan) => void,
   ): Promise<RestartOutcome> {
     const { announceStop, log } = this.#options;
     const plan = this.#switchRefusal(target) ?? planRestart(target, slots);
     if (!("containers" in plan)) return refusalOutcome(plan);
+    onPlanned?.(plan);
     const containers = plan.containers.map(({ container }) => container.name).join(" ");
     log.info(`${plan.recreates ? "recreating" : "restarting"} containers ${why}`, { containers });
     const mutation = await options.gate.run(() => applyRestart(plan, { ...options, announceStop }));

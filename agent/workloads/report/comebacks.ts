@@ -31,9 +31,14 @@ export class Comebacks {
     this.#expected.set(deploymentId, { entry: entryOf(before), untilMs: this.#clock.monotonicMs() + COMEBACK_MAX_MS });
   }
 
-  maskExpectedRestarts(views: readonly DeploymentView[]): readonly DeploymentView[] {
+  /** @param stopping The IDs of the deployments that wait for a slow stop. They keep the status that they had before */
+  maskExpectedRestarts(found: readonly DeploymentView[], stopping: ReadonlySet<string>): readonly DeploymentView[] {
+    const views = found.map((view) =>
+      stopping.has(view.deploymentId) && this.#shown.find((one) => one.deploymentId === view.deploymentId) || view
+    );
     const nowMs = this.#clock.monotonicMs();
     for (const [id, { entry, untilMs }] of this.#expected) {
+      if (stopping.has(id)) continue;
       const view = views.find(({ deploymentId }) => deploymentId === id);
       const isStarting = view?.phase === "progressing" || view?.phase === "pending";
       if (!isStarting || entryOf(view) !== entry || nowMs >= untilMs) this.#expected.delete(id);

@@ -27,7 +27,16 @@ import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "../pla
 export interface DeploymentView extends
   Pick<
     DeploymentStatus,
-    "download" | "failedContainer" | "healthy" | "limitedBy" | "missed" | "moreSavedEdits" | "savedEdits" | "serving"
+    | "download"
+    | "failedContainer"
+    | "healthy"
+    | "killed"
+    | "limitedBy"
+    | "missed"
+    | "moreSavedEdits"
+    | "savedEdits"
+    | "serving"
+    | "stopping"
   > {
   readonly deploymentId: string;
   readonly name?: string;
@@ -234,7 +243,9 @@ function containerView(
     const view: SlotView = wanted.healthCheck === undefined ? { state: "running" } : healthView(container);
     if (view.state === "running" && facts.isRecovering(slot)) return { state: "pending", reason: "ContainerStarting" };
     if (restarts === 0 || view.state === "failed") return view;
-    return { state: "restarting", reason: "ContainerRestarts", error: restarted };
+    const { previousExitCode: code } = container;
+    const error = code === undefined ? restarted : `${restarted} (last exit code ${code})`;
+    return { state: "restarting", reason: "ContainerRestarts", error };
   }
   if (container.phase === "other") return pausedOrBusy(container.state);
   if (container.phase === "exited") {

@@ -6,6 +6,7 @@
 import { defined } from "../../../contracts/core/defined.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
+import type { ContainerStops } from "../act/container_stops.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import type { SlotAttempts } from "../act/slot_attempts.ts";
 import type { FetchedImages } from "../images/fetched_images.ts";
@@ -22,6 +23,7 @@ import type { Comebacks } from "./comebacks.ts";
 import { type DeploymentView, missedView, missingImages, type SlotFacts, summarize } from "./deployment_view.ts";
 import { locatedFor, savedEditFields } from "./saved_edits.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
+import { stopFields } from "./stop_views.ts";
 
 interface ReportParts {
   readonly clock: Clock;
@@ -35,23 +37,25 @@ interface ReportParts {
   readonly pullReports: Pick<PullReports, "progressOf">;
   readonly prefetch: Pick<Prefetch, "reportOn">;
   readonly comebacks: Pick<Comebacks, "maskExpectedRestarts">;
+  readonly stops: Pick<ContainerStops, "killsOf" | "stopsOf">;
   readonly statuses: Pick<StatusPublisher, "show">;
 }
 
 /** Hands the status of each deployment to the publisher, which sends the changed statuses to NATS in the background. */
 export function report(plan: PassPlan, parts: ReportParts): void {
-  const { changes, clock, comebacks, restarts, statuses } = parts;
+  const { changes, clock, comebacks, restarts, statuses, stops } = parts;
   // A trial tests a deployment's new containers in the background. Include the trials that have ended since `plan` was
   // made, because `plan` does not reflect their results yet.
   const trials = new Map([...plan.trials, ...changes.trials]);
   const failureOf = (slot: SlotPlan) => changes.attempts.failureOf(slot);
   const facts = { records: changes.records, trials, failureOf, nowMs: clock.nowMs() };
   const views = viewsWithChanges(plan, facts, servingFacts(parts));
-  const shown = comebacks.maskExpectedRestarts(views)
+  const shown = comebacks.maskExpectedRestarts(views, plan.stopping)
     .map((view) => trials.has(view.deploymentId) ? view : withMissedWindow(view, plan, parts))
     .map((view) => defined({ ...view, excusedExitAt: restarts.excusedExitAtOf(view.deploymentId) }))
     .map((view) => withDownloads(view, plan, parts))
-    .map((view) => withSavedEdits(view, parts));
+    .map((view) => withSavedEdits(view, parts))
+    .map((view) => ({ ...view, ...stopFields(stops.stopsOf(view.deploymentId), stops.killsOf(view.deploymentId)) }));
   statuses.show(shown, plan.desired.whole);
 }
 

@@ -31,6 +31,8 @@ export interface DeviceState {
   readonly slots: readonly SlotPlan[];
   /** The IDs of the deployments whose startup check runs. */
   readonly checking: ReadonlySet<string>;
+  /** The IDs of the deployments for which other work is waiting for a slow stop. */
+  readonly stopping: ReadonlySet<string>;
   /** Whether a container has crashed since it was last stable. */
   readonly hasCrashed: (slot: SlotPlan) => boolean;
   readonly monotonicMs: number;
@@ -132,6 +134,9 @@ type Present = Restarted & { readonly isJob: boolean; readonly slot: { readonly 
 /** Lists a deployment's containers. @throws {TransferRefusal} while some are being replaced */
 function settledContainers(record: DeploymentRecord, state: DeviceState): Present[] {
   const slots = state.slots.filter(({ owner }) => owner.deploymentId === record.deploymentId);
+  if (state.stopping.has(record.deploymentId)) {
+    throw new TransferRefusal("Busy", `${record.name} is still stopping; try again afterwards`);
+  }
   if (isChanging(record, state) || slots.some((slot) => slot.state.kind === "stale")) throw changingRefusal(record);
   const workload = slots.flatMap(({ wanted }) => wanted ?? []);
   return slots.flatMap((slot): Present[] => {

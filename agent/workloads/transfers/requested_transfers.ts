@@ -128,7 +128,9 @@ export class RequestedTransfers {
     viewOf: (deploymentId: string) => Pick<DeploymentView, "error" | "phase">,
   ): Promise<boolean> {
     const { clock, onProgress } = this.#options;
-    for (const [id, start] of this.#starts) if (!plan.trials.has(id)) this.#judge(id, start, viewOf(id));
+    for (const [id, start] of this.#starts) {
+      if (!plan.trials.has(id) && !plan.stopping.has(id)) this.#judge(id, start, viewOf(id));
+    }
     if (!this.#turns.isAnyWaiting) return false;
     const announceStop: AnnounceStop = (stop) => this.#announceStop(stop);
     const pass = { state: this.#stateOf(plan), options: { ...options, announceStop } };
@@ -160,12 +162,13 @@ export class RequestedTransfers {
     start.end(outcome.end);
   }
 
-  #stateOf({ slots, trials }: PassPlan): DeviceState {
+  #stateOf({ slots, stopping, trials }: PassPlan): DeviceState {
     const { changes, clock, restarts } = this.#options;
     return {
       records: [...changes.records.values()],
       slots,
       checking: new Set([...trials.keys(), ...changes.trials.keys()]),
+      stopping,
       hasCrashed: (slot) => restarts.recentOf(slot) > 0,
       monotonicMs: clock.monotonicMs(),
       nowMs: clock.nowMs(),

@@ -111,7 +111,7 @@ export async function runExport(request: ExportRequest, client: TransferClient, 
     const index = { schema: ARCHIVE_SCHEMA, device: deviceId, deployment: request.deployment, exportedAt };
     const copy = () =>
       withinCopyLimit(clock, signal, (limited) => transfers.copy({ ...index, volumes: sizes }, limited));
-    return await stopFor("export", current, options, parts, copy);
+    return await stopFor("export", current, options, parts, signal, copy);
   });
   const { content, sizeBytes } = await transfers.openCopy();
   const writers = killed.filter(({ slot }) => writesTo(slot.wanted, volumes)).map(({ name }) => name);
@@ -167,7 +167,7 @@ async function replace(replacement: Replacement, client: TransferClient, parts: 
     await transfers.prepareSwap(swapOf(replacement, transfers.previous, parts.serverNowMs()));
     signal.throwIfAborted();
     client.report({ step: "swapping" });
-    const stop = await stopFor("swap", current, options, parts, () => transfers.swap());
+    const stop = await stopFor("swap", current, options, parts, signal, () => transfers.swap());
     client.report(defined({ step: "starting" as const, stoppedMs: stop.stoppedMs }));
     return stop;
   });
@@ -189,12 +189,13 @@ async function stopFor(
   plan: TransferPlan,
   options: RestartOptions,
   { clock, watchStart }: TransferParts,
+  signal: AbortSignal,
   step: () => Promise<void>,
 ): Promise<Stop> {
   const beganMs = clock.monotonicMs();
   let killed: readonly Restarted[] = [];
   const { admitted } = await options.gate.run(async () =>
-    void (killed = await whileStopped(kind, plan, options, step))
+    void (killed = await whileStopped(kind, plan, options, signal, step))
   );
   if (!admitted) throw new TransferRefusal("Busy", "its agent is stopping");
   const until = (endMs: number) => plan.stopped.length === 0 ? undefined : Math.round(endMs - beganMs);

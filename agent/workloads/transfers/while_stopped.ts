@@ -16,6 +16,7 @@ import { type TransferPlan, TransferRefusal } from "./plan_transfer.ts";
  * Runs `step` while no container uses the plan's volumes. Then starts the containers that wait for no other. The upkeep
  * of the next pass starts the rest in order, and creates the removed ones.
  *
+ * @param signal Cancels the transfer until the containers have stopped, which can take minutes
  * @returns the containers that were killed, because they had not exited within their stop timeout
  * @throws without having run `step`, if a container cannot be stopped or could not be created again
  */
@@ -23,6 +24,7 @@ export async function whileStopped(
   kind: "export" | "swap",
   plan: TransferPlan,
   options: RestartOptions,
+  signal: AbortSignal,
   step: () => Promise<void>,
 ): Promise<readonly Restarted[]> {
   const { record, removed, stopped, volumes } = plan;
@@ -33,15 +35,20 @@ export async function whileStopped(
   // Without the record, the next agent process would not know that it must start the containers.
   if (!isRecorded) throw new TransferRefusal("Failed", "the agent cannot save its state; its disk may be full");
   const gone = new Set<Restarted>();
+  const stop = await stopForRestart(stopped, options, () => signal.aborted);
+  // The next agent process waits for the stop, and starts the containers.
+  if (stop.isHandedOver) throw new TransferRefusal("Busy", "its agent is stopping");
   try {
-    const killed = await stopAll(stopped, options);
+    for (const [one, error] of stop.failures) await forContainer(one, "stopped", () => Promise.reject(error));
+    signal.throwIfAborted();
+    if (!isComplete(stop)) throw new TransferRefusal("Busy", "its agent is stopping");
     await requireUnused(options.engine.transfers, volumes, []);
     for (const one of removed) {
       await forContainer(one, "removed", () => removeStopped(one.container, options));
       gone.add(one);
     }
     await step();
-    return killed;
+    return stop.killed;
   } finally {
     for (const one of stopped.filter((one) => !one.waits && !gone.has(one))) await tryToStart(one, options);
   }
@@ -57,14 +64,6 @@ export async function requireUnused(
   const other = users.find(({ id }) => own.every(({ container }) => container.id !== id));
   if (other === undefined) return;
   throw new TransferRefusal("Busy", `the container ${other.name} is running with one of the volumes`);
-}
-
-/** @returns the containers that were killed at their timeout */
-async function stopAll(containers: readonly Restarted[], options: RestartOptions): Promise<readonly Restarted[]> {
-  const stopped = await stopForRestart(containers, options);
-  for (const [one, error] of stopped.failures) await forContainer(one, "stopped", () => Promise.reject(error));
-  if (!isComplete(stopped)) throw new TransferRefusal("Busy", "its agent is stopping");
-  return stopped.killed;
 }
 
 async function forContainer({ name }: Restarted, done: string, step: () => Promise<void>): Promise<void> {

@@ -28,6 +28,7 @@ import { CHECK_NAME, lastHeartbeatText, REPORT_PROBLEMS } from "./report_problem
 import type { DeviceDetails } from "../description/sections.ts";
 import { shutdownAdvice } from "./shutdown_advice.ts";
 import { PIN_OR_WAIT, SYSTEM_PROBLEMS } from "./system_problems.ts";
+import { stopAdvice } from "./stop_advice.ts";
 import { registryLimitAdvice, savedEditsAdvice, workloadAdvice } from "./workload_advice.ts";
 
 /**
@@ -72,6 +73,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     ...failedDeployments,
     failedDeployments.length === 0 ? applicationDownAdvice(details) : undefined,
     ...awaitedDeployments(details),
+    ...stopAdvice(details),
     ...registryLimitAdvice(details),
     ...savedEditsAdvice(details),
     shutdownAdvice(details),

@@ -94,4 +94,11 @@ Deno.test("fleetctl restart", async (t) => {
     const outcomes = found.filter(({ recreate }) => recreate).map(({ outcome }) => outcome);
     assertEquals(outcomes.sort(), ["Failed", "Restarted"]);
   });
+  await t.step("says that the restart goes on if the device answers during a long stop", async () => {
+    answer = { schema: 1, restarted: [], waiting: ["app"], stopSecondsLeft: 565 };
+    assertEquals(
+      await succeeds(`${command} d web`),
+      "web on d is still stopping, which may take another 565 s, and then starts again: fleetctl describe device d\n",
+    );
+  });
 });

@@ -1,5 +1,5 @@
 /** The port's conformance suite on a real Podman. */
-import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertGreaterOrEqual, assertRejects, assertStringIncludes } from "@std/assert";
 import { cgroupInfo } from "../../../agent/podman/api/podman_answers.ts";
 import { PodmanApi } from "../../../agent/podman/api/podman_api.ts";
 import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
@@ -67,6 +67,30 @@ Deno.test({
       const error = await assertRejects(pull, FleetError);
       assertStringIncludes(error.message, "its mode is 0644");
       assertEquals([error.code, error.message.includes("s3cr3t")], ["E_ENGINE_PULL", false]);
+    } finally {
+      await service.close();
+    }
+  },
+});
+
+Deno.test({
+  name: `Podman: a stopping container keeps its time and is then killed, although the service has restarted${skipped}`,
+  ignore: missing !== undefined,
+  fn: async () => {
+    const service = await PodmanService.start();
+    try {
+      const engine = new PodmanEngine(service.socket);
+      // The first process of a container ignores a signal for which it has no handler.
+      const deaf = { name: "app", image: service.image, command: ["/bin/sleep", "600"], stopTimeoutSeconds: 4 };
+      const id = await engine.create({ ...containerContent(deaf), name: "app" });
+      await engine.start(id);
+      const signalled = Promise.withResolvers<number>();
+      const stop = engine.stop(id, false, { onSignalled: () => signalled.resolve(performance.now()) });
+      const signalledMs = await signalled.promise;
+      await service.restart();
+      assertEquals(await stop, "killed");
+      assertGreaterOrEqual(performance.now() - signalledMs, 4_000);
+      assertEquals((await engine.list({})).map(({ exitCode, phase }) => [phase, exitCode]), [["exited", 137]]);
     } finally {
       await service.close();
     }

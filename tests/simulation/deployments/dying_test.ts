@@ -102,7 +102,10 @@ test("a deployment is held if a canary's container crashes once", async (world) 
   world.crashContainers();
   await world.untilCondition("Held CanaryFailed");
   const { status } = await world.deployment();
-  assertEquals(status?.rollout?.hold?.message, "canary c1 failed: app: restarted 1 time without running stably");
+  assertEquals(
+    status?.rollout?.hold?.message,
+    "canary c1 failed: app: restarted 1 time without running stably (last exit code 1)",
+  );
 });
 
 test("a deployment is held if a canary's containers start again without a reboot", async (world) => {
