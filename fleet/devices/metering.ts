@@ -20,17 +20,10 @@ export function withMetered(
   return metered !== undefined && (metered || device.spec.metered) ? { ...next, metered } : next;
 }
 
-/** Whether `spec.metered` is set, but the agent or the operator is too old to support it. */
-export function cannotMeter({ metadata, spec, status }: Device): boolean {
-  return spec.metered === true && status?.agentVersion !== undefined && status.metered === undefined &&
-    status.observedGeneration === metadata.generation;
-}
-
 /** Shows whether metering is requested and whether it is in effect. Undefined if neither is the case. */
 export function meteringCell(device: Device): Cell | string | undefined {
   const [isAsked, isMetered] = [device.spec.metered === true, device.status?.metered === true];
   if (isAsked === isMetered) return isAsked ? "yes" : undefined;
-  if (cannotMeter(device)) return toned("requested, but its agent or fleet-operator is too old", "bad");
   return toned(
     isAsked ? "requested; the device has not confirmed it yet" : "yes, until the device learns that it was unmetered",
     "busy",

@@ -99,7 +99,6 @@ export const FINDING_CODES = [
   "DevicesUngrouped",
   "LoginInClear",
   "DevicesOutdated",
-  "CannotMeter",
   "BucketsUnavailable",
   "BackupOld",
   "HeartbeatsInMemory",

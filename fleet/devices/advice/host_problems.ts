@@ -95,18 +95,6 @@ export const HOST_PROBLEMS = {
       steps: ["have somebody check its fan, its vents and where it stands"],
     }),
   },
-  CannotMeter: {
-    finding: {
-      what: "The metered setting has no effect on",
-      why: "Their agent, or fleet-operator, is too old for it",
-      next: "They use as much traffic as any other device until that is upgraded",
-    },
-    adviceCode: "CannotMeter",
-    advise: () => ({
-      problem: "The metered setting has no effect, because the device's agent or fleet-operator is too old for it",
-      steps: ["upgrade fleet-operator", commandStep("upgrade its agent", shell`fleetctl apply -f RELEASE.yaml`)],
-    }),
-  },
   DevicesOutdated: {
     finding: {
       what: "Harmony Fleet is older than the previous release on",

@@ -68,7 +68,6 @@ const SAMPLES: Readonly<Record<ProblemCode, Sample>> = {
   DevicesUngrouped: { status: { desiredReason: "NoGroups" } },
   LoginInClear: withCondition("LoginInClear", "NoTls"),
   DevicesOutdated: { status: { agentReleaseNumber: 1 } },
-  CannotMeter: { status: { observedGeneration: 1 }, spec: { metered: true } },
   UnknownState: { status: { desiredReason: "FromTheFuture" } },
   UpgradesStalled: upgradingFor(UPGRADE_STALLED_AFTER_MS + 1),
 };

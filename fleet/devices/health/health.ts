@@ -17,7 +17,6 @@ import { conditionOf, type ConditionType } from "../../resources/conditions.ts";
 import { joined } from "../../display/format.ts";
 import type { DesiredReason } from "../../releases/attempt.ts";
 import { diskUseText } from "./machine_health.ts";
-import { cannotMeter } from "../metering.ts";
 import { outdatedPrograms } from "./outdated.ts";
 import { settingsProblems } from "./settings.ts";
 import { upgradeTrialProblems } from "./upgrade_trial.ts";
@@ -62,7 +61,6 @@ export const DEVICE_PROBLEMS = [
   "DevicesUngrouped",
   "LoginInClear",
   "DevicesOutdated",
-  "CannotMeter",
   "UnknownState",
 ] as const;
 export type DeviceProblemCode = (typeof DEVICE_PROBLEMS)[number];
@@ -226,7 +224,6 @@ function listProblemSigns(device: Device, status: DeviceStatus): ProblemSign[] {
     desiredReason === undefined
       ? undefined
       : judgeState(REASON_VERDICTS, desiredReason, `its state is ${desiredReason}`),
-    problemIf(cannotMeter(device), "CannotMeter"),
     outdated.length === 0 ? undefined : { code: "DevicesOutdated" as const, detail: `its ${outdated.join(" and ")}` },
     ...settingsProblems(device),
     ...upgradeTrialProblems(device),

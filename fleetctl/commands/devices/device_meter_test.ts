@@ -26,7 +26,7 @@ Deno.test("meter takes names or a selector, survives apply and replace, and is u
   assertEquals(await Promise.all(["d1", "d9"].map(metered)), [undefined, undefined]);
 });
 
-Deno.test("describe shows what is asked and what the device does, and status names an agent that is too old", async () => {
+Deno.test("describe shows what is asked and what the device does", async () => {
   const { fleet, run } = await open();
   const report = async (changes: { metered?: boolean }) => {
     const { generation = 0, resourceVersion = "" } = (await fleet.store.get("Device", "d1"))?.metadata ?? {};
@@ -36,8 +36,6 @@ Deno.test("describe shows what is asked and what the device does, and status nam
   };
   assertEquals((await report({})).includes("Metered"), false);
   await run("device meter d1");
-  assertMatch(await report({}), /Metered: +requested, but its agent or fleet-operator is too old/);
-  assertMatch((await run("status")).out, /metered setting has no effect on 1 device: d1/);
   assertMatch(await report({ metered: false }), /Metered: +requested; the device has not confirmed/);
   assertMatch(await report({ metered: true }), /Metered: +yes\n/);
   await run("device unmeter d1");

@@ -6,7 +6,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS, meteringKey } from "../../../contracts/buckets.ts";
 import type { DeviceSpec } from "../../../contracts/membership/device_resource.ts";
-import { cannotMeter } from "../../../fleet/devices/metering.ts";
 import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
@@ -77,11 +76,11 @@ Deno.test("an order waits for an offline device, and is withdrawn if an older ag
     await life.stop();
     await fleet.operator();
     await change({ metered: true });
-    assertEquals(cannotMeter(await untilMetered(false)), false);
+    await untilMetered(false);
     await untilOrder(true);
 
     const infos = await fleet.bus.bucket(BUCKETS.deviceInfo);
     await infos.put(DEVICE_ID, bytesOf({ ...await device.info(), metered: undefined }));
-    assertEquals(cannotMeter(await untilMetered(undefined)), true);
+    await untilMetered(undefined);
     await untilOrder(false);
   }));
