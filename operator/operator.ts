@@ -132,6 +132,7 @@ export class Operator {
       isLost,
       requireGroupsNotLost: (device) => requireGroupsNotLost(context.groups, deployments, device),
       otherFacts: (id) => ({
+        desiredSchema: deployments.desiredSchemaOf(id),
         entryAtMs: deployments.unansweredAtMs(id),
         workloadHealth: deployments.healthOf(id),
         systemUpgradedAtMs: upgradeTimes.of(id),
@@ -143,9 +144,12 @@ export class Operator {
     });
     // Rechecks a device's liveness when it gets new desired state (an entry), if it has its own heartbeat interval.
     // Such a device is on a metered link and rarely sends heartbeats, but it must still respond promptly. The recheck
-    // lets the operator notice a missing response before the next heartbeat is due.
+    // lets the operator notice a missing response before the next heartbeat is due. The entries also decide whether a
+    // release that the device has yet to install is too old for it.
     const onEntry = (id: string) => {
-      if (context.fleet.device(id)?.device?.status?.heartbeatIntervalMs !== undefined) this.#devices.enqueue(id);
+      const { desiredReason, heartbeatIntervalMs } = context.fleet.device(id)?.device?.status ?? {};
+      const awaitsRelease = desiredReason === "Pending" || desiredReason === "ReleaseTooOld";
+      if (heartbeatIntervalMs !== undefined || awaitsRelease) this.#devices.enqueue(id);
     };
     this.#deployments = new Deployments(
       {

@@ -5,6 +5,7 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { WorkloadSupport } from "../../contracts/devices/device.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { errorText, FleetError } from "../../contracts/core/errors.ts";
 import { ARTIFACT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { deviceSecretKey } from "../../contracts/containers/secrets.ts";
@@ -14,6 +15,7 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { ProcessLock } from "../../lib/durable/process_lock.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";
 import type { Logger } from "../../lib/log.ts";
+import { memoize } from "../../lib/memoize.ts";
 import type { Notifier } from "../../lib/systemd/notify.ts";
 import type { AgentConfig } from "../config.ts";
 import type { LogService } from "../logs/log_service.ts";
@@ -40,8 +42,9 @@ import { type UpdaterClient, UpdaterMonitor } from "../upgrade/updater_client.ts
 import type { SupportService } from "../support/support_service.ts";
 import { readUptimeMs } from "../upgrade/uptime.ts";
 import { viewsWithoutEngine } from "../workloads/report/deployment_view.ts";
-import { NO_DESIRED_STATE } from "../workloads/desired_state.ts";
+import { type DesiredState, NO_DESIRED_STATE } from "../workloads/desired_state.ts";
 import { DesiredStateFollower } from "../workloads/desired/desired_state_follower.ts";
+import { newSchemaInUse, ObservedRecords, withoutNewSchemas } from "../workloads/desired/new_schemas.ts";
 import type { FormerIds } from "../workloads/former_ids.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
 import { plainState } from "../workloads/desired/plain_workload.ts";
@@ -142,6 +145,7 @@ export class Session {
   #support: WorkloadSupport | undefined;
   /** The desired state after {@link plainState} has resolved this device's variables and secrets in it. */
   #plain = NO_DESIRED_STATE;
+  #kept: ObservedRecords | undefined;
   #binarySha256: string | undefined;
   #isForwardingFirst = false;
 
@@ -217,7 +221,12 @@ export class Session {
       onIntent: () => this.#onNewOrders(),
     };
     const space = new InstallSpace(ports.fileSystem, paths);
-    this.updater = new UpdaterMonitor({ ...common, client, awayAfterMs: bounds.updaterAwayAfterMs });
+    this.updater = new UpdaterMonitor({
+      ...common,
+      client,
+      awayAfterMs: bounds.updaterAwayAfterMs,
+      onSettled: () => this.workloads?.wake(),
+    });
     this.agentUpgrades = new AgentUpgrades({ ...upgrading, facts, buckets, lastDrain, space });
     const systemUpgrades = new SystemUpgrades({
       ...upgrading,
@@ -244,8 +253,10 @@ export class Session {
   async publishInfo(): Promise<void> {
     await this.#readSupport();
     const support = await this.#options.ports.supportService?.enforcePermissions();
+    // The container loop reads the records only once the agent is ready.
+    const records = this.#kept?.records ?? (await this.#kept?.read())?.deployments ?? [];
     await this.#deviceInfo.publish({
-      workloads: this.#support,
+      workloads: this.#support && defined({ ...this.#support, schemaInUse: newSchemaInUse(records) }),
       step: this.#options.reporter.state.step,
       blocked: this.#blockedReason(),
       binarySha256: this.#binarySha256,
@@ -342,10 +353,15 @@ export class Session {
     const { bus, config, facts, ports } = this.#options;
     if (ports.engine === null) return null;
     let secrets: KvBucket | undefined;
+    const options = deviceOptions(config, ports, ports.engine, facts.bootId);
+    const kept = this.#kept = new ObservedRecords(options.kept);
+    // The loop takes another object for a new desired state.
+    const beforeCommit = memoize((desired: DesiredState) => withoutNewSchemas(desired, kept.records ?? []));
     return new WorkloadLoop({
-      ...deviceOptions(config, ports, ports.engine, facts.bootId),
+      ...options,
+      kept,
       gate: this.gate,
-      desiredState: () => this.#plain,
+      desiredState: () => this.updater.mayRollBack ? beforeCommit(this.#plain) : this.#plain,
       serverNowMs: () => this.#clockSkew.serverNowMs(),
       readDelivered: async (version) => {
         secrets ??= await bus.bucket(BUCKETS.deviceSecrets);

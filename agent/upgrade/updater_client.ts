@@ -146,6 +146,8 @@ interface UpdaterMonitorOptions {
   readonly blockers: Blockers;
   /** How long the updater must be unreachable before that is reported. */
   readonly awayAfterMs: number;
+  /** Called when {@link UpdaterMonitor.mayRollBack} becomes false. */
+  readonly onSettled?: () => void;
 }
 
 type UpdaterSummary = NonNullable<DeviceInfo["updater"]>;
@@ -157,6 +159,7 @@ export class UpdaterMonitor {
   #hold: DeviceHold | undefined;
   #inventory: Inventory | undefined;
   #answeredMs: number;
+  #mayRollBack = true;
 
   constructor(options: UpdaterMonitorOptions) {
     this.#options = options;
@@ -177,6 +180,11 @@ export class UpdaterMonitor {
    */
   get hold(): DeviceHold | undefined {
     return this.#hold;
+  }
+
+  /** Whether the updater may still replace this agent by the previous one. True until the updater has said otherwise. */
+  get mayRollBack(): boolean {
+    return this.#mayRollBack;
   }
 
   get inventory(): Inventory | undefined {
@@ -213,6 +221,11 @@ export class UpdaterMonitor {
     });
     this.#hold = state.hold;
     this.#inventory = state.inventory;
+    const phase = state.transaction?.phase;
+    if (this.#mayRollBack && phase !== "activating" && phase !== "rolling-back") {
+      this.#mayRollBack = false;
+      this.#options.onSettled?.();
+    }
     blockers.set("updater", state.quarantined ? "refuses every attempt until root repairs the device" : null);
     blockers.set("ledger", state.ledgerProblem ?? null);
     blockers.set("link", state.linkProblem ?? null);

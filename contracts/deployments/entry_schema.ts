@@ -20,6 +20,8 @@ export const DESIRED_ENTRY_SCHEMA = 1;
  * agent must not ignore.
  */
 export const DESIRED_ENTRY_SCHEMA_NEWEST = 7;
+/** The newest schema version that the previous release understands. */
+export const PREVIOUS_ENTRY_SCHEMA = 6;
 /** The schema version that has `init` and `checkout`. */
 export const CHECKOUT_ENTRY_SCHEMA = 6;
 

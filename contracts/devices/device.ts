@@ -80,6 +80,10 @@ const capabilities = list(shortText, CAPABILITIES_MAX);
 export const workloadSupport: Decoder<WorkloadSupport> = object({
   enabled: described("Whether Podman is enabled. If not, the device runs no deployments.", flag),
   schema: described("The newest version of desired-state entries that the agent understands.", integer(1)),
+  schemaInUse: described(
+    "The version that the device's containers need, if the previous release does not understand it.",
+    optional(integer(1)),
+  ),
   windows: described("Whether the agent downloads before a change window, and keeps to its end.", optional(flag)),
   allowedDevices: described(
     "The hardware that root has granted to containers.",
@@ -95,6 +99,8 @@ export const workloadSupport: Decoder<WorkloadSupport> = object({
 /** An agent's support for deployments. */
 export type WorkloadSupport = {
   readonly schema: number;
+  /** The schema that the device's containers need, if the previous release does not understand it. */
+  readonly schemaInUse?: number;
   readonly enabled: boolean;
   /** Whether the agent downloads images before a change window, and starts no change after its end. */
   readonly windows?: boolean;

@@ -19,6 +19,7 @@ pure("a device info validates every field", () => {
     enabled: true,
     schema: 4,
     allowedDevices: ["/dev/ttyS*"],
+    schemaInUse: 4,
     lowestPort: 80,
     windows: true,
     missingPackages: ["a"],

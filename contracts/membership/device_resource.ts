@@ -42,6 +42,9 @@ import { GOOD_BINARIES_MAX } from "../rollouts/wave_limits.ts";
 import { settingsText, type UndoneSettings, undoneSettings } from "../devices/settings.ts";
 import { type UpgradeTrial, upgradeTrial } from "../devices/upgrade_trial.ts";
 
+/** How many earlier agents a device's status lists. */
+export const EARLIER_AGENTS_MAX = 4;
+
 /** Label that always equals the device's id. */
 export const DEVICE_ID_LABEL = "device-id";
 
@@ -270,6 +273,16 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
     "Digests of earlier binaries that ran successfully, newest last. A rollback to such a binary waits for no wave.",
     optional(list(sha256Hex, GOOD_BINARIES_MAX)),
   ),
+  earlierAgents: described(
+    "The last agents that it has left and that understand fewer fields of deployments, newest last.",
+    optional(list(
+      object({
+        version: described("The agent's version.", version),
+        schema: described("The newest version of desired-state entries that it understands.", integer(1)),
+      }),
+      EARLIER_AGENTS_MAX,
+    )),
+  ),
   localHold: described("The hold that 'fleet-updater hold' set on the device, as last reported.", optional(deviceHold)),
   metered: described(
     "Whether the agent treats its link as metered. Absent if the agent is too old, or metering is off.",
@@ -335,6 +348,7 @@ export type DeviceStatus = {
   readonly notRetried?: string[];
   readonly earlierFailures?: EarlierFailure[];
   readonly goodBinaries?: string[];
+  readonly earlierAgents?: { readonly version: string; readonly schema: number }[];
   readonly localHold?: DeviceHold;
   readonly metered?: boolean;
   readonly sharedIdSince?: string;

@@ -125,7 +125,10 @@ export const agentReleaseStatus: Decoder<AgentReleaseStatus> = object({
   rolledBack: described("Targets where it was started and rolled back.", integer(0)),
   quarantined: described("Targets that refuse every attempt until root repairs them.", integer(0)),
   lost: described("Targets that fell silent during an attempt.", integer(0)),
-  ineligible: described("Targets without a matching artifact or capability.", integer(0)),
+  ineligible: described(
+    "Targets without a matching artifact or capability, or with deployments that need a newer agent.",
+    integer(0),
+  ),
   updaterTooOld: described("Ineligible targets that need a newer updater.", optional(integer(0))),
   updaters: described(
     "The most common updater versions among the targets.",

@@ -11,6 +11,7 @@ import type { Device, DeviceStatus } from "../../contracts/membership/device_res
 import { soonest } from "../../lib/async.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/transport/clear_login.ts";
 import { type ConditionInput, conditionOf } from "../resources/conditions.ts";
+import { type AgentSchemas, isTooOldFor, withEarlierAgents } from "../releases/agent_schemas.ts";
 import {
   type AttemptContent,
   type AttemptDecision,
@@ -70,6 +71,8 @@ export interface DeviceFacts {
   readonly upgrade: UpgradeStatusReport | null;
   /** When the device was last sent a deployment change that it has not reported on yet. */
   readonly entryAtMs?: number | undefined;
+  /** The highest schema among the entries of the device's desired state. */
+  readonly desiredSchema?: number | undefined;
   /** The health of the device's deployments, if it has any. */
   readonly workloadHealth?: WorkloadHealth | undefined;
   /** When the device's system upgrade succeeded. Undefined if this operator process has seen no report of a success. */
@@ -102,6 +105,7 @@ export interface ReleaseFacts {
   readonly releases: readonly AgentRelease[];
   /** Names of releases that cannot be read. */
   readonly unreadable: ReadonlySet<string>;
+  readonly agentSchemas?: Pick<AgentSchemas, "of">;
   /** Tells whether the release's rollout lets this device upgrade now. If omitted, the device is free to upgrade. */
   readonly gate?: (release: AgentRelease, candidate: Candidate) => Gate;
 }
@@ -140,6 +144,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   const gate = (release &&
     releases.gate?.(release, candidateOf(release, defined({ arch, form, goodBinaries: previous?.goodBinaries })))) ??
     "open";
+  const releaseSchema = release && releases.agentSchemas?.of(release.spec.version);
   const atGate = desired === null ? null : decideAtGate(gate, facts.heartbeat, {
     deviceId: device.metadata.name,
     nowMs,
@@ -154,6 +159,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     leftAlone: whyLeftAlone(holdable, nowMs),
     deferredId: facts.heartbeat?.deferred?.attemptId,
     desired,
+    isReleaseTooOld: isTooOldFor(facts.info?.workloads, facts.desiredSchema, releaseSchema),
   });
   const replacedAtMs = release === undefined ? null : replacedSinceMs(facts, release.spec.version);
   const decision = atGate && awaitingRepairReport(atGate, replacedAtMs, nowMs);
@@ -193,7 +199,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   });
   const withPast = withAbsences(previous, withEarlierFailures(reported, previous, release));
   const withHealth = withApplications(withPast, previous, facts.workloadHealth, nowMs);
-  const status = withMetered(withGoodBinaries(withHealth, previous), facts);
+  const status = withMetered(withEarlierAgents(withGoodBinaries(withHealth, previous), previous), facts);
   const isNewDamage = damage !== undefined && conditionOf(device, "AgentDamaged") === undefined;
   return {
     status,

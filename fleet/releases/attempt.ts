@@ -61,6 +61,8 @@ export const DESIRED_REASONS = [
   "UpdaterUnavailable",
   /** The updater cannot fetch from the artifact's kind of URL. */
   "UpdaterTooOld",
+  /** Agents of the release's version cannot read one of the device's deployments. */
+  "ReleaseTooOld",
   /** The release is paused. */
   "Paused",
   /** The release's canaries have not passed yet. */
@@ -141,6 +143,8 @@ export interface AttemptFacts {
   /** The id of the upgrade attempt that the agent is postponing. The agent may already report it as `preparing`. */
   readonly deferredId?: string | undefined;
   readonly desired: DesiredRelease;
+  /** Whether agents of the desired release's version are known to be too old for the device's deployments. */
+  readonly isReleaseTooOld?: boolean;
 }
 
 /** The content of a new upgrade request. Its UUID is added when the request is stored. */
@@ -326,6 +330,7 @@ function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): A
     // the agent, and the device reports the changed version before it reports the repair. In between, fleet-operator
     // can assume that the device was reflashed, and request the upgrade again.
     if (isIntentPending(facts) && isReplacedByRoot(facts, target)) return { ...noWrite("RolledBack"), withdraw: true };
+    if (isIntentPending(facts) && facts.isReleaseTooOld) return { ...noWrite("ReleaseTooOld"), withdraw: true };
     // Pausing stops only attempts that have not started.
     return target.spec.paused && isIntentPending(facts) ? { ...noWrite("Paused"), withdraw: true } : noWrite("Pending");
   }
@@ -382,6 +387,7 @@ function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): Atte
   if (info.updater === undefined) return noWrite("UpdaterUnavailable");
   const needed = artifact.url.startsWith("oci:") ? CAPABILITY_OCI : CAPABILITY_HTTPS;
   if (!info.updater.capabilities.includes(needed)) return noWrite("UpdaterTooOld");
+  if (facts.isReleaseTooOld) return noWrite("ReleaseTooOld");
   if (spec.paused) return noWrite("Paused");
   const { url, maxBytes, sha256 } = artifact;
   const write: AttemptContent = {

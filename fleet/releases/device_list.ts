@@ -10,6 +10,7 @@ import { labelsMatch } from "../../contracts/resources/placement.ts";
 import { type Cell, type Column, type Tone, toned } from "../display/blocks.ts";
 import { ageOf, joined, toKebabCase } from "../display/format.ts";
 import { type Labels, phaseTone } from "../resources/kind.ts";
+import { RELEASE_TOO_OLD_CURE } from "./agent_schemas.ts";
 import { FAILING_STATES, failureOf, needsNewerUpdater, TARGET_STATES, targetState } from "./release_counts.ts";
 
 export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(toKebabCase), "updater-too-old"];
@@ -53,6 +54,7 @@ function countedAs({ status }: Device): string | undefined {
  */
 function errorOf({ status }: Device, release: string): string | undefined {
   if (status === undefined) return undefined;
+  if (status.desiredReason === "ReleaseTooOld") return RELEASE_TOO_OLD_CURE;
   const { releaseName = release, error } = failureOf(status) ?? {};
   return error && (releaseName === release || FAILING_STATES.has(targetState(status) ?? "pending")) ? error : undefined;
 }
@@ -86,6 +88,7 @@ export function deviceReason({ status }: Device): string | undefined {
   const { step, upgrade, desiredReason, quarantined, tiedReleases = [] } = status ?? {};
   if (step !== undefined && step !== "ready") return `waiting at step ${step}`;
   if (desiredReason === "Conflict") return joined(tiedReleases);
+  if (desiredReason === "ReleaseTooOld") return "cannot run its deployments";
   const hasFailed = quarantined || desiredReason === "Failed" || desiredReason === "RolledBack";
   if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) {
     // The reason `Updater` means that the updater stopped the agent. A user could not guess that, so spell it out.

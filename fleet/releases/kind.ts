@@ -318,7 +318,12 @@ function failureAdvice(name: string, status: AgentReleaseStatus, hasStopped: boo
     ]),
     ...advise("rolledBack", "RolledBack", "started this version and rolled back to the previous agent", fixAndRetry),
     ...advise("failed", "Failed", "rejected or could not prepare the upgrade; the old agent kept running", fixAndRetry),
-    ...advise("ineligible", "Ineligible", "cannot install it: no matching artifact, or no updater to fetch it", []),
+    ...advise(
+      "ineligible",
+      "Ineligible",
+      "cannot install it: no matching artifact, no updater to fetch it, or deployments that need a newer agent",
+      [],
+    ),
     ...advise("updaterTooOld", "UpdaterTooOld", "cannot fetch it without a newer updater", [UPGRADE_UPDATER_STEP]),
   ];
 }

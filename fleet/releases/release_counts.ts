@@ -51,6 +51,7 @@ const STATE_OF_REASON: Readonly<Record<DesiredReason, TargetState>> = {
   NoArtifact: "ineligible",
   UpdaterUnavailable: "ineligible",
   UpdaterTooOld: "ineligible",
+  ReleaseTooOld: "ineligible",
   Paused: "pending",
   OnHold: "pending",
   Retired: "pending",
@@ -124,6 +125,8 @@ export type ReleaseCount =
   /** Targets that are ineligible only because their updater is not answering, for example just after a boot. */
   | "awaitingUpdater"
   | "updaterTooOld"
+  /** Targets that are ineligible because the release's agent cannot read their deployments. */
+  | "releaseTooOld"
   | `updater ${string}`
   /**
    * The bytes that targets downloaded for one version, as in `downloaded 1.4.0`. Only a device's latest upgrade attempt
@@ -145,6 +148,7 @@ export function releaseStanding(device: Device | undefined, release: string): St
   const counts: Partial<Record<ReleaseCount, number>> = { targets: 1, [state]: 1 };
   if (updaterVersion !== undefined) counts[`updater ${updaterVersion}`] = 1;
   if (needsNewerUpdater(status)) counts.updaterTooOld = 1;
+  if (state === "ineligible" && desiredReason === "ReleaseTooOld") counts.releaseTooOld = 1;
   if (upgrade?.releaseName === release && upgrade.downloadedBytes) {
     counts[`downloaded ${upgrade.targetVersion}`] = Math.min(upgrade.downloadedBytes, DOWNLOAD_COUNTED_MAX_BYTES);
   }

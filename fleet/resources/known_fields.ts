@@ -8,7 +8,11 @@
  */
 import { dataPath, type Decoder, structureOf } from "../../contracts/core/codec.ts";
 import { schemaOf } from "../../contracts/core/schema.ts";
-import { DESIRED_ENTRY_SCHEMA_NEWEST, schemaNeededBy } from "../../contracts/deployments/entry_schema.ts";
+import {
+  DESIRED_ENTRY_SCHEMA_NEWEST,
+  PREVIOUS_ENTRY_SCHEMA,
+  schemaNeededBy,
+} from "../../contracts/deployments/entry_schema.ts";
 import type { DesiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { OperatorInfo } from "../../contracts/resources/operator_info.ts";
 import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
@@ -40,7 +44,7 @@ const TASK = `${PLACEMENT} deadlineSeconds systemUpgradeV1 rebootV1`;
 
 /** The fields that the previous release's operator knows. They stand in for a record that does not list any. */
 export const PREVIOUS_FIELDS: KnownFields = {
-  entrySchema: 6,
+  entrySchema: PREVIOUS_ENTRY_SCHEMA,
   specFields: [
     ...below("Device", "groups confirmedAt hold hold.reason hold.until metered retired"),
     ...below("Device.retired", "at reason replacedBy revokedAt"),

@@ -13,6 +13,7 @@ import { age, counted, someNames } from "../display/format.ts";
 import { awaitedBy, isAwaited, waitingText } from "../display/waiting_text.ts";
 import { canaryAdvice, windowAdvice } from "../display/window_text.ts";
 import { describeAction, devicesAction, hint, rolloutAction } from "../display/suggestions.ts";
+import { RELEASE_TOO_OLD_CURE } from "../releases/agent_schemas.ts";
 import { releaseState } from "../releases/kind.ts";
 import { pendingRemoval, REMOVAL_DELAY_MS } from "../deployments/removal.ts";
 import { removalCause, removalProblem } from "../deployments/removal_advice.ts";
@@ -50,12 +51,19 @@ export function* releaseObstacles(release: AgentRelease, view: FleetView, nowMs:
     };
   }
   // Skip this finding if every ineligible device merely lacks an updater, because another finding reports that.
-  if (ineligible > view.releaseCounts.of(name).count("awaitingUpdater")) {
+  const unfit = ineligible - view.releaseCounts.of(name).count("awaitingUpdater");
+  const tooOld = view.releaseCounts.of(name).count("releaseTooOld");
+  if (unfit > 0) {
     yield {
       ...common,
       code: "DevicesIneligible",
       what: `${counted(ineligible, "device")} cannot install it`,
-      why: ["There is no matching artifact, or no updater that can fetch it"],
+      why: [
+        ...unfit > tooOld ? ["There is no matching artifact, or no updater that can fetch it"] : [],
+        ...tooOld > 0
+          ? [`Its agent is too old for the deployments of ${counted(tooOld, "device")}; ${RELEASE_TOO_OLD_CURE}`]
+          : [],
+      ],
       // Leave out the start time if the release is `Degraded` because of failed upgrades. That condition's timestamp
       // then says when the failures began, not when devices became ineligible.
       since: degraded?.reason === "DevicesFailed" ? undefined : degraded?.lastTransitionTime,

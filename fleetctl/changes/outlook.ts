@@ -6,11 +6,12 @@
 import { sameContainers } from "../../contracts/containers/container_content.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { missingLabel, type Unfitness, whyUnfit } from "../../contracts/deployments/device_fitness.ts";
-import { DESIRED_ENTRY_SCHEMA } from "../../contracts/deployments/entry_schema.ts";
+import { DESIRED_ENTRY_SCHEMA, entrySchemaOf } from "../../contracts/deployments/entry_schema.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { whyLeftAlone } from "../../fleet/devices/holds.ts";
 import { isPlacedOn, placementSubject } from "../../fleet/resources/placement.ts";
+import { AgentSchemas, isTooOldFor } from "../../fleet/releases/agent_schemas.ts";
 import {
   type AttemptDecision,
   decideAttempt,
@@ -70,13 +71,19 @@ export function* deviceChanges(before: FleetState, after: FleetState, nowMs: num
 export function outlookIn(fleet: FleetState, nowMs: number): (device: Device) => Outlook {
   const releases = ofKind(fleet, "AgentRelease");
   const deployments = ofKind(fleet, "FleetDeployment");
+  const agentSchemas = new AgentSchemas();
+  for (const { status } of ofKind(fleet, "Device")) agentSchemas.replace(undefined, status);
   return (device) => {
     const desired = selectRelease(releases, placementSubject(device));
     const release = desired.kind === "release" ? desired.release : undefined;
     const leftAlone = whyLeftAlone(device, nowMs);
-    const { reason, write } = predictAttempt(device, desired, leftAlone);
-    const eventual = leftAlone === "OnHold" ? predictAttempt(device, desired, undefined).write : write;
     const version = release?.spec.version;
+    const placed = deployments.filter((deployment) => isPlacedOn(deployment, device));
+    const releaseSchema = agentSchemas.of(version ?? "");
+    const desiredSchema = releaseSchema && Math.max(0, ...placed.map(({ spec }) => entrySchemaOf(spec.podmanV0)));
+    const isTooOld = isTooOldFor(device.status?.workloads, desiredSchema, releaseSchema);
+    const { reason, write } = predictAttempt(device, desired, leftAlone, isTooOld);
+    const eventual = leftAlone === "OnHold" ? predictAttempt(device, desired, undefined, isTooOld).write : write;
     const isDowngrade = eventual !== null && isEarlier(version ?? "", device.status?.agentVersion ?? "");
     return {
       desired,
@@ -84,7 +91,7 @@ export function outlookIn(fleet: FleetState, nowMs: number): (device: Device) =>
       reason,
       upgradeTo: write === null ? undefined : version,
       downgradeTo: isDowngrade ? version : undefined,
-      deployments: byName(deployments.filter((deployment) => isPlacedOn(deployment, device))),
+      deployments: byName(placed),
     };
   };
 }
@@ -93,6 +100,7 @@ function predictAttempt(
   device: Device,
   desired: Outlook["desired"],
   leftAlone: ReturnType<typeof whyLeftAlone>,
+  isReleaseTooOld: boolean,
 ): AttemptDecision {
   const { metadata, status } = device;
   const rolledBack = status?.desiredReason === "RolledBack";
@@ -109,6 +117,7 @@ function predictAttempt(
     hasSharedId: status?.sharedIdSince !== undefined,
     leftAlone,
     desired,
+    isReleaseTooOld,
   });
 }
 

@@ -159,6 +159,15 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return record.health !== before;
   }
 
+  /** The highest schema among the entries of a device's desired state. 0 if there is none. */
+  desiredSchemaOf(id: string): number {
+    let schema = 0;
+    for (const { content } of this.desiredState(id).entries.values()) {
+      schema = Math.max(schema, content?.document.schema ?? 0);
+    }
+    return schema;
+  }
+
   /** When the device was sent the newest deployment change that it has not yet reported on. 0 if there is none. */
   unansweredAtMs(id: string): number {
     let atMs = 0;

@@ -10,6 +10,7 @@ import { type Device, PREDECESSOR_ANNOTATION } from "../../contracts/membership/
 import { IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { type Beat, type BeatHistory, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
 import { nextRestarts } from "../../fleet/devices/vitals.ts";
+import { AgentSchemas } from "../../fleet/releases/agent_schemas.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
 import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
@@ -75,6 +76,7 @@ export class FleetCache {
   readonly counts = new ReleaseCounts();
   /** Devices with the canary label. */
   readonly canaries = new Set<string>();
+  readonly agentSchemas = new AgentSchemas();
   readonly fleetCounts = new FleetCounts();
   /** The rollouts after which devices went offline or kept crashing, by their key in the history. */
   readonly harmfulRollouts = new Map<string, HarmfulRollout>();
@@ -140,6 +142,7 @@ export class FleetCache {
     // confirms the device.
     if (record.device?.spec.confirmedAt !== device.spec.confirmedAt) delete record.beats;
     this.fleetCounts.replace(record.device, device);
+    this.agentSchemas.replace(record.device?.status, device.status);
     this.#index(record, false);
     record.device = device;
     this.#index(record, true);
@@ -157,6 +160,7 @@ export class FleetCache {
   dropDevice(id: string, problem: string | null): string[] {
     const record = this.#ensureRecord(id);
     this.fleetCounts.replace(record.device, null);
+    this.agentSchemas.replace(record.device?.status, undefined);
     this.#index(record, false);
     const isLoss = problem === null && !this.isDeleted(id) && !this.lost.has(id);
     if (isLoss && record.device !== null) this.lost.set(id, record.device.spec.groups.length > 0);

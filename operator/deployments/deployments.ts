@@ -36,7 +36,7 @@ import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
 import { Staging } from "./staging.ts";
 
 export interface DeploymentsContext extends Omit<RolloutContext, "enqueue" | "enqueueDevice"> {
-  /** Called with a device's id when a deployment is added to or updated in that device's desired state. */
+  /** Called with a device's id when a deployment in that device's desired state is added, updated or removed. */
   readonly onEntry?: (id: string) => void;
   /** Called with a device's id when the health of its deployments changes. */
   readonly onHealth?: (id: string) => void;
@@ -282,7 +282,7 @@ export class Deployments {
     const key = malformed.decodeKey(BUCKETS.desiredState, rawKey, desiredKey);
     if (key === undefined) return;
     const [id, token] = key;
-    if (entry !== null && token !== GENERATION_TOKEN) this.#context.onEntry?.(id);
+    if (token !== GENERATION_TOKEN) this.#context.onEntry?.(id);
     if (this.#cache.desiredRevision(id, token) === entry?.revision) return;
     if (token === GENERATION_TOKEN) {
       const read = entry && readGeneration(entry);

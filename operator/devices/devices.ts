@@ -66,7 +66,13 @@ export interface DevicesContext extends OperatorContext {
     id: string,
   ) => Pick<
     DeviceFacts,
-    "entryAtMs" | "workloadHealth" | "systemUpgradedAtMs" | "keptPackages" | "systemChangedAtMs" | "rebootOrderedAtMs"
+    | "desiredSchema"
+    | "entryAtMs"
+    | "workloadHealth"
+    | "systemUpgradedAtMs"
+    | "keptPackages"
+    | "systemChangedAtMs"
+    | "rebootOrderedAtMs"
   >;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
@@ -343,6 +349,7 @@ export class Devices implements DeviceAccess {
     return planDevice(facts, {
       releases: [...fleet.releases],
       unreadable: fleet.unreadableReleases,
+      agentSchemas: fleet.agentSchemas,
       gate: (release, candidate) =>
         isGated ? gateOf(releases.rollouts.of(release), release.spec, device.metadata.name, candidate) : "open",
     }, bounds);

@@ -12,6 +12,7 @@ import {
   DESIRED_ENTRY_SCHEMA_NEWEST,
   ENTRY_FIELDS,
   isNeedList,
+  PREVIOUS_ENTRY_SCHEMA,
 } from "../../contracts/deployments/entry_schema.ts";
 import { desiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
@@ -69,6 +70,10 @@ Deno.test("the entry's fields match the golden file, and none is new to a schema
     `Released agents and stored workloads rely on this, so restore it in ${TABLE}:\n${removed.join("\n")}`,
   );
   await assertGolden(GOLDEN, `${lines.join("\n")}\n`);
+});
+
+Deno.test("the previous entry schema is that of the latest release", () => {
+  assertEquals(PREVIOUS_ENTRY_SCHEMA, RELEASED_SCHEMA, `set PREVIOUS_ENTRY_SCHEMA in ${TABLE} to ${RELEASED_SCHEMA}`);
 });
 
 Deno.test("an agent may ignore no field of a workload", () => {

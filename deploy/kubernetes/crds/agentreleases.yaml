@@ -297,7 +297,7 @@ spec:
                   minimum: 0
                   maximum: 9007199254740991
                 ineligible:
-                  description: Targets without a matching artifact or capability.
+                  description: Targets without a matching artifact or capability, or with deployments that need a newer agent.
                   type: integer
                   format: int64
                   minimum: 0

@@ -434,6 +434,12 @@ spec:
                       format: int64
                       minimum: 1
                       maximum: 9007199254740991
+                    schemaInUse:
+                      description: The version that the device's containers need, if the previous release does not understand it. At least 1.
+                      type: integer
+                      format: int64
+                      minimum: 1
+                      maximum: 9007199254740991
                     windows:
                       description: Whether the agent downloads before a change window, and keeps to its end.
                       type: boolean
@@ -952,6 +958,29 @@ spec:
                     minLength: 1
                     maxLength: 64
                     pattern: ^[0-9a-f]{64}$
+                earlierAgents:
+                  description: The last agents that it has left and that understand fewer fields of deployments, newest last. Up to 4
+                    items.
+                  type: array
+                  maxItems: 4
+                  items:
+                    type: object
+                    required:
+                      - version
+                      - schema
+                    properties:
+                      version:
+                        description: The agent's version. A semantic version such as 1.4.0, up to 64 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                        pattern: ^(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*))*)?(?:\+[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?$
+                      schema:
+                        description: The newest version of desired-state entries that it understands. At least 1.
+                        type: integer
+                        format: int64
+                        minimum: 1
+                        maximum: 9007199254740991
                 localHold:
                   description: The hold that 'fleet-updater hold' set on the device, as last reported.
                   type: object

@@ -8,6 +8,7 @@ import type { DeviceUpgrade } from "../../../contracts/membership/device_resourc
 import { shell } from "../../../lib/shell_command.ts";
 import { age, ageOf, joined, withCause, withDetail } from "../../display/format.ts";
 import { commandStep, logsAction, rolloutAction } from "../../display/suggestions.ts";
+import { RELEASE_TOO_OLD_CURE } from "../../releases/agent_schemas.ts";
 import { BREAK_TIE_STEP, UPGRADE_UPDATER_STEP } from "../../resources/kind.ts";
 import { UPGRADE_STALLED_AFTER_MS } from "../health/health.ts";
 import type { AffectedDevice, ProblemTable, Remedy, Steps } from "./problem_record.ts";
@@ -198,6 +199,13 @@ function ineligibleRemedy({ status }: AffectedDevice): Remedy {
       code,
       problem: `The updater cannot fetch this kind of URL; it supports ${joined(capabilities) ?? "none"}`,
       steps: [UPGRADE_UPDATER_STEP, "or give the release an https URL"],
+    };
+  }
+  if (code === "ReleaseTooOld") {
+    return {
+      code,
+      problem: `The agent of release ${desiredRelease} is too old for this device's deployments, so it is withheld`,
+      steps: [RELEASE_TOO_OLD_CURE],
     };
   }
   const needed = `${status.arch ?? "this architecture"}, build type ${status.form ?? "unknown"}`;

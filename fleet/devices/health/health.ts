@@ -114,6 +114,7 @@ const REASON_VERDICTS: Verdicts<DesiredReason> = {
   SourceForm: "DevicesIneligible",
   NoArtifact: "DevicesIneligible",
   UpdaterTooOld: "DevicesIneligible",
+  ReleaseTooOld: "DevicesIneligible",
   UpdaterUnavailable: "UpdatersUnreachable",
 };
 

@@ -1,8 +1,9 @@
 /** Workloads of a whole agent in this process: everything is real but the broker, the updater and the engine. */
 import { assertEquals, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
 import { StartupError } from "../../../agent/lifecycle/readiness.ts";
+import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../../contracts/deployments/entry_schema.ts";
 import { exitCodeOf } from "../../../lib/program.ts";
-import { uuidOf } from "../../../testing/samples/agent_samples.ts";
+import { attemptOf, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
@@ -58,6 +59,33 @@ workloadTest("looks after its containers while it waits for anything to become R
   await life.stop();
 });
 
+workloadTest("takes no further workload of the new schema until its upgrade is committed", async (setting) => {
+  const { desired, engine, fixture } = setting;
+  const longStop = (digit: number, generation = 1) => ({
+    ...entryDocument(digit, [containerOf("app", { stopTimeoutSeconds: 600 })], generation),
+    schema: DESIRED_ENTRY_SCHEMA_NEWEST,
+  });
+  await desired.write([longStop(1), entryDocument(2, [APP])]);
+  const previous = fixture.start({ engine });
+  await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready"]);
+  await previous.stop();
+  const before = engine.all;
+
+  fixture.updater.place(attemptOf(1, { targetVersion: fixture.facts.version }), "activating");
+  await desired.write([longStop(1), longStop(2, 2), longStop(3), entryDocument(4, [APP])]);
+  const life = fixture.start({ engine });
+  await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready", "web-4 1 ready"]);
+  assertEquals(engine.all.filter(({ name }) => name !== "web-4.app"), before);
+  fixture.updater.move("committed");
+  await untilReported(fixture.operator, ["web-1 1 ready", "web-2 2 ready", "web-3 1 ready", "web-4 1 ready"]);
+
+  const schemaInUse = async () => (await fixture.info())?.workloads?.schemaInUse;
+  assertEquals(await schemaInUse(), DESIRED_ENTRY_SCHEMA_NEWEST);
+  await desired.write([entryDocument(1, [APP], 2)]);
+  await waitUntil("the new schema to be out of use", async () => await schemaInUse() === undefined);
+  await life.stop();
+});
+
 workloadTest("an emptied bucket, a lost generation and an interrupted snapshot remove nothing", async (setting) => {
   const { desired, engine, fixture } = setting;
   const both = [entryDocument(1, [APP]), entryDocument(2, [APP])];
@@ -104,7 +132,10 @@ workloadTest("reports an entry that it cannot carry out", async ({ desired, engi
     "web-5 1 failed InvalidWorkload",
   ]);
   const errors = reported.map(({ error = "", name }) => `${name}: ${error}`).join("\n");
-  assertMatch(errors, /web-2: the entry has schema 99, this agent supports up to 6/);
+  assertStringIncludes(
+    errors,
+    `web-2: the entry has schema 99, this agent supports up to ${DESIRED_ENTRY_SCHEMA_NEWEST}`,
+  );
   assertMatch(errors, /web-3: podmanV0\.containers\[0\]\.image: /);
   assertMatch(errors, /web-5: podmanV0\.containers\[0\]\.volumes\[0\]\.source: \/etc\/harmony-fleet, which no /);
   assertEquals(engine.all.map(({ name }) => name), ["web-4.app"]);

@@ -72,6 +72,7 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
       check(workloads, {
         enabled: is(true),
         schema: is(DESIRED_ENTRY_SCHEMA_NEWEST),
+        schemaInUse: is(undefined),
         windows: is(true),
         allowedDevices: is(undefined),
         lowestPort: is(1_024),
