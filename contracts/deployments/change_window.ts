@@ -60,7 +60,6 @@ export const windowStatus = object({
   ),
   absent: described("Waiting devices that were offline throughout their last window.", optional(namedDevices)),
   noTimeZone: described("Waiting devices whose time zone is unknown. They never change.", optional(namedDevices)),
-  tooOld: described("Waiting devices whose agent cannot download beforehand.", optional(namedDevices)),
   downloadFailed: described("Waiting devices that could not download an image.", optional(namedDevices)),
   downloadError: described("The error of the first device in downloadFailed.", optional(detail)),
 });

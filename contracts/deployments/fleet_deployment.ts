@@ -200,7 +200,6 @@ export type FleetDeploymentStatus = {
     }[];
     readonly absent?: { readonly devices: number; readonly names: string[] };
     readonly noTimeZone?: { readonly devices: number; readonly names: string[] };
-    readonly tooOld?: { readonly devices: number; readonly names: string[] };
     readonly downloadFailed?: { readonly devices: number; readonly names: string[] };
     readonly downloadError?: string;
   };

@@ -113,7 +113,6 @@ pure("FleetDeployment validates every field", () => {
       openings: [{ timeZone: "UTC", devices: 1, opensAt: at, closesAt: CLOSES_AT }],
       absent: named,
       noTimeZone: named,
-      tooOld: named,
       downloadFailed: named,
       downloadError: "not found",
     },

@@ -1626,29 +1626,6 @@ spec:
                             minLength: 1
                             maxLength: 63
                             pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
-                    tooOld:
-                      description: Waiting devices whose agent cannot download beforehand.
-                      type: object
-                      required:
-                        - devices
-                        - names
-                      properties:
-                        devices:
-                          description: The number of these devices. At least 1.
-                          type: integer
-                          format: int64
-                          minimum: 1
-                          maximum: 9007199254740991
-                        names:
-                          description: "The names of the first few devices. Up to 5 items. Each item: a device id (lower-case letters, digits and
-                            inner hyphens), up to 63 characters."
-                          type: array
-                          maxItems: 5
-                          items:
-                            type: string
-                            minLength: 1
-                            maxLength: 63
-                            pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
                     downloadFailed:
                       description: Waiting devices that could not download an image.
                       type: object
