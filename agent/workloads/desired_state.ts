@@ -190,12 +190,15 @@ type DesiredWorkload =
 
 /** Decodes a deployment's containers from its desired-state entry, whose common fields must already be validated. */
 export function readWorkload(document: unknown): DesiredWorkload {
-  const { schema, podmanV0 } = document as { schema: number; podmanV0?: unknown };
+  const { next, podmanV0, schema } = document as { schema: number; podmanV0?: unknown; next?: unknown };
   if (schema > DESIRED_ENTRY_SCHEMA_NEWEST) {
     return unusableWorkload(
       "UnknownWorkload",
       `the entry has schema ${schema}, this agent supports up to ${DESIRED_ENTRY_SCHEMA_NEWEST}`,
     );
+  }
+  if (podmanV0 === undefined && next !== undefined) {
+    return unusableWorkload("Waiting", "the entry only orders a download");
   }
   if (podmanV0 === undefined) {
     return unusableWorkload(

@@ -41,6 +41,13 @@ export function workloadEntry(
   return defined({ schema, deploymentId, name, generation, version, revision, rollBack, podmanV0 });
 }
 
+/** Builds an entry's `next`, which makes a device download a workload's images in advance. */
+export function downloadOf(workload: PodmanV0): NonNullable<DesiredDeployment["next"]> {
+  const pulled = workload.containers.filter(({ pullPolicy }) => pullPolicy !== "never");
+  const images = pulled.map(({ image, pullPolicy }) => defined({ image, pullPolicy }));
+  return { version: workloadVersion(workload), images };
+}
+
 export function entryContent(stored: StagedEntry): EntryContent {
   const { ranWell = [], changedAtMs, retried, round, suspect, wasUnhealthy, ...document } = stored;
   const past = { ranWell, retried, round, suspect, wasUnhealthy, changedAtMs };

@@ -6,10 +6,17 @@
  *
  * @module
  */
+import { defined } from "../../contracts/core/defined.ts";
+import type { DesiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { type Device, PREDECESSOR_ANNOTATION } from "../../contracts/membership/device_resource.ts";
 import type { DeploymentOnDevice } from "../ports/fleet_access.ts";
+import { latestLogins } from "../secrets/device_values.ts";
+import { downloadOf, workloadEntry } from "./entries.ts";
 import { foundReport, hasWorkload } from "./reports.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
+
+/** The schema of the first agents that know an entry without containers. Earlier ones would report it as a failure. */
+const DOWNLOAD_ENTRY_SCHEMA = 7;
 
 /**
  * Builds the value of a successor's annotation. Undefined if there is nothing to record.
@@ -62,4 +69,23 @@ export function predecessorRan(
   const [stable] = deployment.stable;
   const isCovered = stable === undefined || isStableVersion(deployment) || version === stable.digest;
   return isCovered || generation < stable.generation ? "stable" : "between";
+}
+
+/** Whether a device can download a deployment's images before it is told to run the deployment. */
+export function canDownloadAhead(device: Device | null): boolean {
+  return (device?.status?.workloads?.schema ?? 0) >= DOWNLOAD_ENTRY_SCHEMA;
+}
+
+/**
+ * The workload whose images a replacement downloads while it is on hold, so that the download adds nothing to the
+ * downtime of a move. The device is sent this entry without `podmanV0`, so it starts nothing, and all rules treat it as
+ * having no entry.
+ */
+export function downloadAhead(deployment: StagedDeployment, view: WorkloadView): DesiredDeployment | undefined {
+  const ran = predecessorRan(deployment, view);
+  if (ran === undefined || !canDownloadAhead(view.device)) return undefined;
+  const { resource, stable: [stable], workloadGeneration } = deployment;
+  const podmanV0 = ran === "stable" && !isStableVersion(deployment) && stable?.podmanV0 || resource.spec.podmanV0;
+  const logins = view.source && latestLogins(podmanV0, view.source);
+  return defined({ ...workloadEntry(resource, { podmanV0 }, workloadGeneration), next: downloadOf(podmanV0), logins });
 }

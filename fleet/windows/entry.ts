@@ -22,7 +22,7 @@ import { EXPIRED_START_BY } from "../../contracts/deployments/fleet_deployment.t
 import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import { assignEntry, type Assignment } from "../deployments/assignment.ts";
 import { isSuspectUnstable, suspectOf } from "../deployments/blame.ts";
-import { entryContent } from "../deployments/entries.ts";
+import { downloadOf, entryContent } from "../deployments/entries.ts";
 import { changedAtMs, entryState, hasAnswered } from "../deployments/reports.ts";
 import {
   deploymentChange,
@@ -280,11 +280,9 @@ function withDownload(put: StagedEntry, situation: Situation, mayDownload: boole
   if (!needsImages) return defined({ ...put, next: undefined });
 
   const { podmanV0 } = resource.spec;
-  const pulled = podmanV0.containers.filter(({ pullPolicy }) => pullPolicy !== "never");
-  const images = pulled.map(({ image, pullPolicy }) => defined({ image, pullPolicy }));
   // Send the registry logins of both workloads, because the new images can come from a different registry.
   const logins = loginsOfAll([put.podmanV0, podmanV0], view);
-  return defined({ ...put, next: { version, images }, logins });
+  return defined({ ...put, next: downloadOf(podmanV0), logins });
 }
 
 /** Whether a device should start its download now. None starts inside the window, where it would race the upgrade. */

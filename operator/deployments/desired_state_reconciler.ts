@@ -117,7 +117,10 @@ export class DesiredStateReconciler {
       return assignment;
     });
     const [deviceHold] = device ? activeHolds(device, time.nowMs()) : [];
-    if (deviceHold !== undefined) return holdWaitMs(deviceHold, time.nowMs());
+    if (device && deviceHold !== undefined) {
+      await this.#orderDownloads(device, names, plan);
+      return holdWaitMs(deviceHold, time.nowMs());
+    }
     this.#warn(id, plan);
     const basis = this.#check.basisOf({ id, device, groups: subject?.groups ?? null }, plan);
     const writes = plan.puts.length + plan.deletes.length;
@@ -139,6 +142,24 @@ export class DesiredStateReconciler {
     } catch (error) {
       if (error === LOST_RACE) return LOST_RACE_PAUSE_MS;
       throw error;
+    }
+  }
+
+  /** Lets a replacement that is on hold download the images of the deployments for which it has no entry yet. */
+  async #orderDownloads(device: Device, groups: readonly string[], { withheld }: DesiredPlan): Promise<void> {
+    const { bucket, secrets, time } = this.#context;
+    const id = device.metadata.name;
+    for (const { name, uid } of withheld) {
+      const deployment = this.#cache.named(name);
+      const entry = deployment?.uid === uid ? this.#staging.downloadAhead(deployment, device, groups) : undefined;
+      if (entry === undefined) continue;
+      if (secrets.concerns(id)) await secrets.deliver({ id, groups }, [entry], []);
+      const { podmanV0: _, ...download } = entry;
+      const desired = await bucket(BUCKETS.desiredState);
+      const written = await compareAndSet(desired, desiredEntryKey(id, uid), documentBytes(download), null);
+      const isUncached = this.#cache.desiredRevision(id, uid) === undefined;
+      if (!written.ok || !isUncached) continue;
+      this.#cacheEntry(id, uid, { name, revision: written.revision, receivedAtMs: time.nowMs() });
     }
   }
 

@@ -27,6 +27,7 @@ import {
   type StagedDeployment,
   type WorkloadView,
 } from "../../fleet/deployments/staged_deployment.ts";
+import { downloadAhead } from "../../fleet/deployments/predecessor.ts";
 import { recover } from "../../fleet/deployments/recovery.ts";
 import { type DeploymentStanding, workloadStanding } from "../../fleet/deployments/standing.ts";
 import { nextRound, valuesChange } from "../../fleet/deployments/values.ts";
@@ -129,6 +130,12 @@ export class Staging {
     if (recover(deployment, view).unknown !== undefined) return { ...assignment, mayRun: true };
     const isStored = view.entry !== undefined && sameJson(assignment.put, view.entry.stored);
     return isStored ? { recheckMs: assignment.recheckMs } : assignment;
+  }
+
+  /** The workload whose images a device without an entry downloads while it is on hold, if any. */
+  downloadAhead({ name, resource }: KnownDeployment, device: Device, groups: readonly string[]) {
+    if (!this.#loaded.has(name) || !isPlacedOn(resource, device, groups)) return undefined;
+    return downloadAhead(this.staged(resource), this.#view(resource, device, groups));
   }
 
   /** Advances the deployment's rollouts. Returns the delay in ms until it should run again, or null. */

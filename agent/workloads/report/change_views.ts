@@ -48,6 +48,7 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
   const views = deploymentViews(desired, { ...plan, slots }, slotFactsDuring(changes, plan, facts, serving));
   return views.map((view) => {
     const id = view.deploymentId;
+    if (leftAlone.get(id)?.reason === "Waiting") return downloadingView(view);
     const rollback = rollbackOf(id, plan, facts);
     const change = changes.find(({ deploymentId }) => deploymentId === id);
     const amended = rollback === undefined ? view : rolledBackView(view, rollback, change, facts);
@@ -62,6 +63,11 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const isCrashing = hasRolledBackOnlyValues(judged, plan) && hasRestarted(inService, serving);
     return isCrashing ? { ...judged, restartedAfterRollback: true } : judged;
   }).map((view) => withReruns(view, plan));
+}
+
+/** The status for an entry that only orders a download. It names no version, because the device runs none. */
+function downloadingView({ deploymentId, name }: DeploymentView): DeploymentView {
+  return { deploymentId, ...defined({ name }), phase: "pending", reason: "Waiting", containers: [] };
 }
 
 /**

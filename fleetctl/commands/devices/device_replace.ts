@@ -13,6 +13,7 @@ import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { isPlacedOn } from "../../../fleet/resources/placement.ts";
 import type { ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { secretText } from "../../../fleet/secrets/catalog.ts";
+import { systemClock } from "../../../lib/deadline.ts";
 import { parseResourceName } from "../../arguments.ts";
 import { reviewChange } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
@@ -23,6 +24,7 @@ import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { copySecretTo, ownSecrets, setAgainText } from "../../secrets/own_secrets.ts";
 import { warnOfDataLeftBehind } from "../../volumes/move_advice.ts";
+import { awaitDownloads } from "../../volumes/successor_downloads.ts";
 import { keepNameCommand } from "./device_handover.ts";
 import { applySpecEdit, changeDevices, retirementEdit } from "./device_hold.ts";
 import { reportNotFound } from "../listing.ts";
@@ -38,6 +40,7 @@ The old device is retired. If the old device was revoked, fleetctl lists its sec
 
 Data in volumes does not move by itself. To move it: hold the new device, replace, run 'fleetctl volume export'
 and 'fleetctl volume import', end the hold, and only then revoke the old device, which ends access to its data.
+If the new device is on hold, the command lets it download its images before it retires the old one.
 
 With --keep-name, a reflashed device that has joined or waits for approval takes the old device's name instead,
 and the old key is refused permanently, so export any data first. If the old device has a password, run the
@@ -110,6 +113,16 @@ async function replaceCommand(
   // Copy the device-specific secrets before the new device joins the groups. Otherwise its containers would first start
   // with the secret values that are set for the whole group.
   for (const secret of kept) await copySecretTo(secret, to, context);
+  await configureSuccessor(old, to, context);
+  await terminal.out(`${qualifiedName("Device", to)} has the groups and labels of ${from}\n`);
+  await awaitDownloads(from, to, { ...context, clock: systemClock });
+  // The old device may have taken another version during the download.
+  await configureSuccessor(old, to, context);
+  return await changeDevices([from], retire, context);
+}
+
+async function configureSuccessor(old: Device, to: string, context: CommandContext): Promise<void> {
+  const { store } = context.fleet;
   await retryOnConflict("configure", store, "Device", to, async (stored, tryWrite) => {
     const successor = buildSuccessor(old, to, stored);
     const ran = await whatItRan(old, stored, context);
@@ -122,8 +135,6 @@ async function replaceCommand(
     );
     return written !== "unknown" && written.ok ? true : "retry";
   });
-  await terminal.out(`${qualifiedName("Device", to)} has the groups and labels of ${from}\n`);
-  return await changeDevices([from], retire, context);
 }
 
 /** Reads which versions the old device runs, for its successor's annotation. */

@@ -43,6 +43,8 @@ export interface Traits {
   readonly model?: string;
   /** Only the stories of change windows set it. A current agent then reports it, and that it supports windows. */
   readonly timeZone?: string;
+  /** The newest schema of entries that its agent reports. Default 4 */
+  readonly schema?: number;
 }
 
 export interface Flaw {

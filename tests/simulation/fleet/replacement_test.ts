@@ -1,6 +1,6 @@
 /** With which version a replacement begins while a rollout is under way. */
 import { assertEquals } from "@std/assert";
-import { BUILDS, specOf } from "./changes.ts";
+import { BUILDS, specOf, type Traits } from "./changes.ts";
 import { GROUP } from "./truth.ts";
 import { World } from "./world.ts";
 
@@ -15,12 +15,12 @@ class Shop implements AsyncDisposable {
   readonly started: number[] = [];
 
   /** A canary and another till, which run the first content, and a spare in no group. */
-  static async open(): Promise<Shop> {
+  static async open(spare: Partial<Traits> = {}): Promise<Shop> {
     const shop = new Shop();
     const { started, world } = shop;
     await world.add("canary", TRAITS, { canary: "true" });
     await world.add("other", TRAITS);
-    await world.add("spare", TRAITS);
+    await world.add("spare", { ...TRAITS, ...spare });
     const version = (await world.store.get("Device", "spare"))?.metadata.resourceVersion ?? "";
     await world.store.changeSpec("Device", "spare", { groups: [] }, version);
     world.onStart = ({ content, machine }) => {
@@ -98,4 +98,24 @@ Deno.test("an undo takes a successor back like any other device", async () => {
   await shop.world.command("deployment undo web --yes");
   await shop.world.run(180);
   assertEquals(shop.started, [2, 1]);
+});
+
+Deno.test("a successor on hold downloads its images while the old device serves, and starts nothing until the hold ends", async () => {
+  await using shop = await Shop.open({ schema: 7, installS: 120 });
+  const { world } = shop;
+  await shop.apply({ ...specOf("deployment", 2), window: CLOSED });
+  await world.command("device hold spare --reason move");
+  const replacing = world.fleetctl("device replace canary spare --yes");
+  await world.run(100);
+  const [old, spare] = [world.machines.get("canary"), world.machines.get("spare")];
+  assertEquals([old?.runs.deployment?.content, spare?.workload.download?.state], [1, "pulling"]);
+  await world.run(60);
+  assertEquals((await replacing).code, 0);
+
+  await world.run(4_000);
+  assertEquals([old?.runs.deployment, shop.started], [undefined, []]);
+  assertEquals((await world.status()).findings.filter(({ urgent }) => urgent), []);
+  await world.command("device unhold spare");
+  await world.run(20);
+  assertEquals(shop.started, [1]);
 });

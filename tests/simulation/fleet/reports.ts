@@ -16,7 +16,7 @@ export function bootId(boot: number): string {
 }
 
 /** What a device info says about the machine and the agent of this content. */
-export function infoOf({ build, timeZone }: Traits, content: number, metered: boolean) {
+export function infoOf({ build, schema = 4, timeZone }: Traits, content: number, metered: boolean) {
   return {
     schema: 1,
     agentVersion: versionOf(content),
@@ -24,7 +24,7 @@ export function infoOf({ build, timeZone }: Traits, content: number, metered: bo
     ...build,
     os: { name: "Debian", version: "12", kernel: "6.1" },
     updater: { version: "1.0.0", releaseNumber: RELEASE_NUMBER, capabilities: ["https", APT_FULL_UPGRADE_V1] },
-    workloads: { enabled: true, schema: 4, windows: true },
+    workloads: { enabled: true, schema, windows: true },
     binarySha256: binaryOf(content, build),
     metered,
     ...timeZone && { inventory: { timeZone } },
