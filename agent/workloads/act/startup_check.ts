@@ -7,6 +7,7 @@ import { pause } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { type FormerIds, listOwn } from "../former_ids.ts";
+import { BACKOFF_MIN_MS, LOOP_RESTARTS_MIN } from "../observe/restart_counts.ts";
 import { mayMigrate } from "../plan/migration_wait.ts";
 import type { ChangePlan, Incoming } from "../plan/plan_change.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
@@ -98,10 +99,10 @@ export async function areProven(
     };
     state = followRuns(change, state, started, listing);
     listedMs = listing.nowMs;
-    for (const [slot, { id }] of loopingContainers(state)) {
+    for (const [slot, { id }] of loopingContainers(state, LOOP_RESTARTS_MIN)) {
       // The container is killed, so that it cannot exit with 0 and look like a finished job.
       const isStopped = await succeeds(() => callEngine("stop", () => engine.stop(id, true)));
-      if (isStopped) state = withBackoff(state, slot, listedMs);
+      if (isStopped) state = withBackoff(state, slot, listedMs + BACKOFF_MIN_MS);
     }
     const { state: next, step } = decideStartup(change, state, listing, provenMs);
     state = next;

@@ -7,7 +7,6 @@
  * @module
  */
 import type { EngineContainer } from "../../podman/port.ts";
-import { BACKOFF_MIN_MS, LOOP_RESTARTS_MIN } from "../observe/restart_counts.ts";
 import { withMemoryNote } from "../out_of_memory.ts";
 import { MIGRATION_WAIT_MS } from "./deployment_record.ts";
 import { isOverdue, migrationWaitMs } from "./migration_wait.ts";
@@ -99,18 +98,18 @@ function followRun(change: ChangePlan, slot: Incoming, before: Run, listing: Lis
 }
 
 /** The containers that Podman restarts in a loop, which would slow down the server that they wait for. */
-export function loopingContainers({ runs }: StartupState): [Incoming, EngineContainer][] {
+export function loopingContainers({ runs }: StartupState, exitsMin: number): [Incoming, EngineContainer][] {
   return [...runs].flatMap(([slot, { exits, first, isExcused }]) =>
-    isExcused && first && exits >= LOOP_RESTARTS_MIN ? [[slot, first]] : []
+    isExcused && first && exits >= exitsMin ? [[slot, first]] : []
   );
 }
 
-/** Records that a looping container has been stopped, and is to start again after a pause. */
-export function withBackoff(state: StartupState, stopped: Incoming, nowMs: number): StartupState {
+/** Records that a looping container has been stopped, and is to start again at `endsMs`. */
+export function withBackoff(state: StartupState, stopped: Incoming, endsMs: number): StartupState {
   return {
     ...state,
     runs: new Map([...state.runs].filter(([slot]) => slot !== stopped)),
-    backoffEndsMs: new Map(state.backoffEndsMs).set(stopped, nowMs + BACKOFF_MIN_MS),
+    backoffEndsMs: new Map(state.backoffEndsMs).set(stopped, endsMs),
   };
 }
 
