@@ -149,6 +149,9 @@ async function startDuties(
     // After a restore the operator runs read-only, and must not pass its readiness probe. So it reports to a throwaway
     // `Monitor`, which the probe does not read.
     const observer = { ...process, observe: observeOnRestoreHold, monitor: new Monitor() };
+    // The backup may name an older operator. Users apply their manifests before they resume, and `fleetctl` would refuse
+    // the fields which that operator lacked.
+    if (hold === "restored") await recordVersion(bus, process);
     return [
       waitOutRestoreHold(bus, hold, () => bus.ensureBuckets(BUCKET_SPECS, fleetSize, replicas), signal),
       maintainAlarm(alarms, "hold", () => ({ hold }), signal),
@@ -207,11 +210,7 @@ function* checkServers(alarms: AlarmContext, admin: BusAdmin, { backupStamp, mon
 async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortSignal): Promise<void> {
   const { config: { bounds, fleetSize, groups, replicas }, log, monitor, observe } = options;
   const buckets = { specs: BUCKET_SPECS, fleetSize, replicas };
-  if (observe === undefined) {
-    await recordVersion(bus, groups.source).catch((error) =>
-      log.warn("cannot record the version", { error: errorText(error) })
-    );
-  }
+  if (observe === undefined) await recordVersion(bus, options);
   monitor.bus = bus;
   // The store timestamps new resources with the NATS server's clock. A scheduled task's deadline is computed from that
   // timestamp, so a wrong local clock must not affect it.
@@ -271,14 +270,19 @@ async function followJoins(joins: Joins, alarms: AlarmContext, signal: AbortSign
  * Stores the operator's version and known fields for `fleetctl`. Nothing is written if they are unchanged, so the
  * entry's timestamp shows the last upgrade rather than the last restart.
  */
-async function recordVersion(bus: Bus, groupSource: string): Promise<void> {
-  const bucket = await bus.bucket(BUCKETS.resources);
+async function recordVersion(bus: Bus, { config, log }: RunOptions): Promise<void> {
   const abilities = { capabilities: OPERATOR_CAPABILITIES, ...ownFields() };
+  const groupSource = config.groups.source;
   const info: OperatorInfo = { version: BUILD_VERSION, form: BUILD_FORM, groupSource, ...abilities };
   const text = JSON.stringify(info);
-  const stored = await bucket.get(OPERATOR_INFO_KEY);
-  if (new TextDecoder().decode(stored?.value) === text) return;
-  await bucket.put(OPERATOR_INFO_KEY, new TextEncoder().encode(text));
+  try {
+    const bucket = await bus.bucket(BUCKETS.resources);
+    const stored = await bucket.get(OPERATOR_INFO_KEY);
+    if (new TextDecoder().decode(stored?.value) === text) return;
+    await bucket.put(OPERATOR_INFO_KEY, new TextEncoder().encode(text));
+  } catch (error) {
+    log.warn("cannot record the version", { error: errorText(error) });
+  }
 }
 
 function openOperatorStore(

@@ -2,6 +2,8 @@ import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { BUILD_VERSION } from "../../../contracts/core/build_info.ts";
+import { OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
 import { REVOCATIONS } from "../../../fleet/logins/records.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { restore } from "../../../fleetctl/nats/backup/backup.ts";
@@ -12,7 +14,7 @@ import { systemClock } from "../../../lib/deadline.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { backupCheck } from "../../../operator/control_plane/checks.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
-import { bytes } from "../../../testing/bytes.ts";
+import { bytes, bytesOf } from "../../../testing/bytes.ts";
 import { asAdmin, fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { teamPage } from "../../../testing/fleetctl/team_page.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
@@ -313,6 +315,21 @@ Deno.test("after a restore, new and reconnecting operators only observe until so
   await world.untilTold("d1", ["web 1"]);
   await world.untilRelease("stable", { current: 1 });
   await waitUntil("readiness", async () => await started.get("/readyz") === "ok\n", 60_000);
+});
+
+Deno.test("an operator replaces the backup's record of its version before anyone resumes", async () => {
+  await using plane = await startControlPlane();
+  const bus = await plane.connect("admin");
+  await bus.ensureBuckets(BUCKET_SPECS, 1_000, 1);
+  await (await bus.bucket(BUCKETS.resources)).put(OPERATOR_INFO_KEY, bytesOf({ version: "0.5.0", form: "script" }));
+  await succeeds(`${asAdmin(plane)} nats backup ${plane.dir}/backup`);
+  await succeeds(`${asAdmin(plane)} nats restore ${plane.dir}/backup --replace`);
+  const recorded = async () => JSON.parse(await succeeds(`${asAdmin(plane)} version -o json`)).operator.version;
+  assertEquals(await recorded(), "0.5.0");
+
+  await using operator = await operatorOf(plane);
+  await waitUntil("the operator's own version", async () => await recorded() === BUILD_VERSION);
+  assertEquals(await operator.get("/readyz"), "waiting for 'fleetctl nats resume'\n");
 });
 
 testWithCluster("a generated cluster passes the check, and takes over a single server's backup", async () => {
