@@ -258,7 +258,7 @@ function progressAdvice(deployment: FleetDeployment, canUndo: boolean): Advice[]
       commandStep("list them", shell`fleetctl deployment devices ${name} --phase failed`),
       commandStep("find the cause", describeAction("device")),
       commandStep("read a container's output", shell`fleetctl logs DEVICE ${name}/CONTAINER`),
-      "fix the image, registry or device (the agent retries, except after RolledBack), or apply a corrected spec",
+      "fix the image, registry or device (the agent retries, except after RolledBack or an overdue health check), or apply a corrected spec",
       ...canUndo && !hasSucceeded(rollout)
         ? [commandStep("or go back", rolloutAction("deployment", "undo", name))]
         : [],
