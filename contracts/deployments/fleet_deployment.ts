@@ -280,7 +280,7 @@ export type DesiredEntry = {
   readonly isUndo?: boolean;
   /** The end of the change window, by the server's clock. After it, the device replaces no containers that run well. */
   readonly startBy?: string;
-  /** The workload that waits for the change window. */
+  /** The workload that waits for the change window. A replacement on hold gets an entry with this and no `podmanV0`. */
   readonly next?: {
     /** The waiting workload's digest. */
     readonly version: string;
@@ -326,7 +326,7 @@ export type DesiredDeployment = {
   readonly isUndo?: boolean;
   /** The end of the change window, by the server's clock. After it, the device replaces no containers that run well. */
   readonly startBy?: string;
-  /** The workload that waits for the change window. */
+  /** The workload that waits for the change window. A replacement on hold gets an entry with this and no `podmanV0`. */
   readonly next?: {
     /** The waiting workload's digest. */
     readonly version: string;
