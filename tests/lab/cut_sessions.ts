@@ -13,11 +13,12 @@ const RESTORE = "psql -q --single-transaction -v ON_ERROR_STOP=1";
 const HALF_DUMP = "{ head -c $(($(wc -c <dump.gz) / 2)) dump.gz; exec sleep 900; }";
 /** Does what `gosu postgres` does, which the image lacks. */
 const AS_POSTGRES = "nsenter -F -S 999 -G 999";
-/** The second restore unpacks the dump on the administrator's machine, and the third changes its user. */
+/** The second restore unpacks the dump on the administrator's machine, and the last two change their user. */
 const RESTORES = [
   `${HALF_DUMP} | fleetctl exec -i ${DB} -- sh -c 'gunzip | ${RESTORE}'`,
   `${HALF_DUMP} | gunzip | fleetctl exec -i ${DB} -- ${RESTORE}`,
   `${HALF_DUMP} | fleetctl exec -i -u root ${DB} -- ${AS_POSTGRES} sh -c 'gunzip | ${RESTORE}'`,
+  `${HALF_DUMP} | fleetctl exec -i -u root ${DB} -- sh -c 'gunzip | ${AS_POSTGRES} ${RESTORE}'`,
 ];
 
 export class CutSessions {

@@ -4,9 +4,11 @@
  *
  * @module
  */
+import { object } from "../../../contracts/core/codec.ts";
 import { FRAME_BODY_MAX_BYTES } from "../../../contracts/support/frames.ts";
 import { type ByteReader, readToEnd, writeAll } from "../../../lib/byte_io.ts";
-import { refusalText } from "../api/podman_answers.ts";
+import { anyString, refusalText } from "../api/podman_answers.ts";
+import { containerPath, decodeAnswer, type PodmanApi } from "../api/podman_api.ts";
 import { API_VERSION } from "../api/podman_http.ts";
 import { engineError, refusalOf } from "../engine_error.ts";
 import type { OutputSink } from "./port.ts";
@@ -16,6 +18,18 @@ const RESPONSE_MAX_BYTES = 16 * 1_024;
 /** Without a terminal, each piece of output has a header. Its first byte is the file, and its last four the length. */
 const PIECE_HEADER_BYTES = 8;
 const STDOUT = 1;
+
+/** Creates an exec session, and returns its path in Podman's API. @throws {FleetError} `E_ENGINE_*` */
+export async function createExec(
+  api: PodmanApi,
+  what: string,
+  containerId: string,
+  body: Readonly<Record<string, unknown>>,
+): Promise<string> {
+  const answer = await api.expect({ what, method: "POST", path: `${containerPath(containerId)}/exec`, body }, [201]);
+  const { Id } = decodeAnswer(what, object({ Id: anyString }), answer);
+  return `/libpod/exec/${encodeURIComponent(Id)}`;
+}
 
 /** Posts a request, and reads the response up to the first byte of output. @throws {FleetError} `E_ENGINE_*` */
 export async function upgrade(socket: Deno.Conn, what: string, path: string, document: unknown): Promise<void> {

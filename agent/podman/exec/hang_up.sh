@@ -1,9 +1,10 @@
 #!/bin/sh
 # Ends a remote command and its descendants. It runs in the command's container, and needs no other program than `sleep`.
-# Usage: hang_up.sh MARK [privileged], where MARK is an entry of the command's environment.
+# Usage: hang_up.sh MARK [PID], where MARK is an entry of the command's environment. With a PID, the script ends only that
+# process and its descendants.
 #
-# Without privileges, the script cannot inspect a process that has changed its user, not even as the container's root. If
-# the command may have such a process, the script ends nothing, and prints "hidden".
+# The script cannot inspect another user's process, not even as the container's root. So it prints "UID:GID PID", and waits
+# while the agent runs it again as that user. If it cannot find the command, it prints "UID:GID" for the others who may own it.
 #
 # Process 1 must adopt none of the processes: PostgreSQL takes an adopted child that a signal has ended for a crashed
 # backend, and drops every connection. So each round stops the whole tree, signals only its leaves, and lets their
@@ -21,6 +22,8 @@ REAP_WITHIN_S=7
 # From this second on, rounds are a second apart.
 HURRY_S=10
 GIVE_UP_S=600
+# How long another user's run of this script may take.
+HAND_OVER_S=30
 # A loop may start its next command before it is stopped again, above all on a single core. Once so many rounds have found
 # new leaves, the parents lose the right to fork, if the image has prlimit.
 FORKING_ROUNDS_MAX=10
@@ -45,13 +48,27 @@ read_process() {
   state=$1 parent=$2 session=$4 ignored=${31} caught=${32}
 }
 
+# Sets user to the real UID:GID of a process. Fails if the process is gone.
+read_user() {
+  while read -r key id _; do
+    case $key in
+    Uid:) user=$id ;;
+    Gid:) user=$user:$id && return ;;
+    esac
+  done <"/proc/$1/status" && return 1
+}
+
+is_foreign() {
+  read_user $1 && [ "$user" != "$own_user" ]
+}
+
 read_clock() {
   read -r now _ </proc/uptime
   now=${now%.*}
 }
 
-# Sets root to the command's first process, whose parent is outside the container. Lists the others of that kind in
-# candidates.
+# Sets root to the command's first process, whose parent is outside the container. Lists the other users who have such a
+# process in suspects.
 find_root() {
   for path in /proc/[0-9]*; do
     root=${path#/proc/}
@@ -59,26 +76,21 @@ find_root() {
     while read -r line || [ -n "$line" ]; do
       case $line in *"$1"*) return 0 ;; esac
     done <"$path/environ"
-    candidates="$candidates $root"
+    if is_foreign $root; then suspects="$suspects $user"; fi
   done
   return 1
 }
 
-# Exits if one of the given processes is hidden from this script, and a privileged script can still be tried.
-require_visible() {
-  [ "$mode" != privileged ] || return 0
-  for pid; do
-    if [ -d /proc/$pid/root ] || ! read_process $pid || [ "$state" = Z ]; then continue; fi
-    echo hidden
-    exit 0
-  done
+# Whether a process reads neither a pipe nor a terminal. If it cannot be inspected, a background job is taken to read neither.
+has_no_input() {
+  read_process $1 || return
+  [ -f "/proc/$1/fd/0" ] || [ "/proc/$1/fd/0" -ef /dev/null ] || { [ ! -d "/proc/$1/root" ] && [ $((ignored & SIGINT)) != 0 ]; }
 }
 
 # Whether a process has detached itself with `nohup JOB` or `setsid JOB &`. One that still reads a pipe or a terminal has
 # not. Nor has the child of `su -c`, which has a session of its own, but runs in the foreground.
 is_detached() {
-  [ -f "/proc/$1/fd/0" ] || [ "/proc/$1/fd/0" -ef /dev/null ] || return
-  read_process $1 || return
+  has_no_input $1 || return
   [ "$session" = $1 ] && [ $((ignored & BACKGROUND)) != 0 ] && return
   [ $((ignored & SIGHUP)) != 0 ] && read_process $parent && [ $((ignored & SIGHUP)) = 0 ]
 }
@@ -86,8 +98,7 @@ is_detached() {
 # Whether a process is a background job whose shell has turned into another program, as in `JOB & exec psql`. That program
 # will never reap it, so process 1 adopts it in any case, and should not find it ended by a signal.
 is_abandoned() {
-  [ "/proc/$1/fd/0" -ef /dev/null ] || [ -f "/proc/$1/fd/0" ] || return
-  read_process $1 && [ $((ignored & BACKGROUND)) = $BACKGROUND ] || return
+  has_no_input $1 && [ $((ignored & BACKGROUND)) = $BACKGROUND ] || return
   read_process $parent && [ $((ignored & BACKGROUND)) != $BACKGROUND ] && [ $((caught & SIGCHLD)) = 0 ]
 }
 
@@ -110,10 +121,11 @@ feeds() {
 #   parents     those with a child
 #   job_owners  those with a background job
 #   zombies     the dead children
+# Other users' processes are left running. The youngest of them is stored in foreign, which is otherwise 0.
 freeze() {
-  read_process $root && [ "$parent" = 0 ] && [ "$state" != Z ] || return
+  read_process $root && [ "$parent" = "$root_parent" ] && [ "$state" != Z ] || return
   unreaped=$zombies previous=$tree level=$root
-  tree='' parents='' zombies='' job_owners=''
+  tree='' parents='' zombies='' job_owners='' foreign=0
   while [ -n "$level" ]; do
     kill -s STOP $level
     tree="$level $tree" above=$level level=''
@@ -127,6 +139,8 @@ freeze() {
         [ $age -ge $REAP_WITHIN_S ] && has "$unreaped" $pid && continue
       elif is_detached $pid || is_abandoned $pid; then
         continue
+      elif is_foreign $pid; then
+        [ $pid -lt $foreign ] || foreign=$pid
       elif ! feeds $owner $pid; then
         level="$level $pid"
       fi
@@ -189,10 +203,26 @@ release_leaves() {
   done
 }
 
+# Has the foreign process ended by its own user, while the tree stays stopped. The pipe between two such processes may be
+# one that nobody can keep open. So they end one by one, the youngest first: a shell starts a pipe's reader after its writer.
+hand_over() {
+  read_user $foreign && echo "$user $foreign"
+  read_clock
+  deadline=$((now + HAND_OVER_S))
+  while read_process $foreign && [ "$state" != Z ]; do
+    [ $now -lt $deadline ] || return
+    pause
+    read_clock
+  done
+  # The tree has not run meanwhile, so its time starts anew.
+  start=$now
+}
+
 run_rounds() {
   while [ $age -lt $GIVE_UP_S ]; do
-    signal_tree
-    if [ -z "$zombies" ]; then
+    if [ $foreign != 0 ]; then
+      hand_over || break
+    elif signal_tree && [ -z "$zombies" ]; then
       release_leaves
       pause
     elif [ $rounds -ge $ROUNDS_MAX ]; then
@@ -217,13 +247,15 @@ hold_inputs() {
   hold_inputs "$@"
 }
 
-mode=$2 age=0 rounds=0 candidates='' tree='' zombies='' signalled=''
+root=$2 age=0 rounds=0 suspects='' tree='' zombies='' signalled=''
 trap 'kill -s CONT $tree' EXIT
 trap exit HUP INT TERM
 read_clock
 start=$now
-if find_root "$1"; then
-  freeze && require_visible $tree && hold_inputs $tree
+read_user $$
+own_user=$user
+if [ -n "$root" ] || find_root "$1"; then
+  read_process $root && root_parent=$parent && freeze && hold_inputs $tree
 else
-  require_visible $candidates
+  printf '%s\n' $suspects
 fi

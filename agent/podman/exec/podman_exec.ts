@@ -16,45 +16,26 @@ import type { TerminalSize } from "../../../contracts/support/documents.ts";
 import { onAbort, pause, untilAborted } from "../../../lib/async.ts";
 import { writeAll } from "../../../lib/byte_io.ts";
 import { systemClock, withDeadline } from "../../../lib/deadline.ts";
-import { anyString } from "../api/podman_answers.ts";
-import { containerPath, decodeAnswer, PodmanApi } from "../api/podman_api.ts";
+import { containerPath, PodmanApi } from "../api/podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS } from "../api/podman_http.ts";
 import { isAttachBroken } from "../engine_error.ts";
-import { copyOutput, upgrade } from "./exec_socket.ts";
-import hangUpSource from "./hang_up.sh" with { type: "text" };
+import { copyOutput, createExec, upgrade } from "./exec_socket.ts";
+import { HangUp } from "./hang_up.ts";
 import { type CommandSpec, type ContainerExec, HANG_UP_MS, type OutputSink, type RunningCommand } from "./port.ts";
 
 /** A key sequence that nobody types. Podman cannot turn detaching off, and would do it at Ctrl-P Ctrl-Q in any input. */
 const DETACH_KEYS = ["ctrl-^", ..."qzjxkvwqpzfjxgkqvzbwjxyq"].join(",");
 /** The environment variable that marks a command, so that the hang-up finds it. */
 const MARK_VARIABLE = "FLEET_EXEC_ID";
-/** Podman's API cannot signal a command, so a script in the container does that. Its comments would clutter `ps`. */
-const HANG_UP_SCRIPT = hangUpSource.replaceAll(/^ *#.*\n/gm, "");
-/**
- * The settings of a hang-up that sees every user's processes. The application may be able to write to the folders that its
- * own environment names, so no program or library may come from those.
- */
-const PRIVILEGED = {
-  User: "0",
-  Privileged: true,
-  WorkingDir: "/",
-  Env: [
-    "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-    "LD_LIBRARY_PATH=",
-    "LD_PRELOAD=",
-    "BASH_ENV=",
-  ],
-};
 /** How long Podman may take to record a command's exit after its output has ended, in ms. */
 const EXIT_RECORD_MS = 2_000;
 const EXIT_POLL_MS = 100;
 /** How often a command with a slow or stalled reader checks whether its container is exiting, in ms. */
 const STALL_CHECK_MS = 5_000;
-/** How much of the end of an output is kept, for example to find an error of Podman itself, in bytes. */
+/** How much of the end of the error output is kept to find an error of Podman itself, in bytes. */
 const TAIL_BYTES = 256;
 
 const START = "start the command";
-const END = "end the command";
 const STOPPING = "the container is being stopped";
 const execState = object({ Running: flag, ExitCode: integer(Number.MIN_SAFE_INTEGER) });
 
@@ -133,9 +114,10 @@ class PodmanCommand implements RunningCommand {
   }
 
   async start(signal: AbortSignal): Promise<void> {
-    const { command, stdin, terminal } = this.#spec;
+    const { command, stdin, terminal, user } = this.#spec;
     const Tty = terminal !== undefined;
-    this.#path = await this.#create({
+    this.#path = await createExec(this.#api, START, this.containerId, {
+      User: user,
       Cmd: command,
       Env: [this.#mark, ...Tty ? ["TERM=xterm"] : []],
       AttachStdin: stdin,
@@ -207,7 +189,7 @@ class PodmanCommand implements RunningCommand {
     this.#interrupting.abort(interruption(why));
     if (!this.#needsHangUp) return;
     // The hang-up fails if the container has no shell, or has stopped. Nothing else can be done in either case.
-    await (this.#hangingUp ??= withDeadline(HANG_UP_MS, END, (signal) => this.#hangUp(signal)).catch(() => {}));
+    await (this.#hangingUp ??= this.#hangUp().catch(() => {}));
   }
 
   /** Reads the exit code. Returns null if the command still runs, for which Podman reports the code 0. */
@@ -243,29 +225,10 @@ class PodmanCommand implements RunningCommand {
     return answer !== null && answer.status !== 200;
   }
 
-  /** Ends the command with as few privileges as it takes. */
-  async #hangUp(signal: AbortSignal): Promise<void> {
-    const Cmd = ["sh", "-c", HANG_UP_SCRIPT, "sh", this.#mark];
-    const output = await this.#run({ Cmd }, signal);
-    if (output.includes("hidden")) await this.#run({ Cmd: [...Cmd, "privileged"], ...PRIVILEGED }, signal);
-  }
-
-  /** Runs a script beside the command, and returns the end of its output. If the signal aborts, the script goes on. */
-  async #run(settings: Readonly<Record<string, unknown>>, signal: AbortSignal): Promise<string> {
-    const path = await this.#create({ ...settings, AttachStdout: true });
-    using socket = await Deno.connect({ transport: "unix", path: this.#socketPath });
-    let output = "";
-    const sink: OutputSink = async (_, bytes) => void (output = tailOf(output, bytes));
-    await untilAborted(upgrade(socket, END, `${path}/start`, {}).then(() => copyOutput(socket, false, sink)), signal);
-    return output;
-  }
-
-  /** Creates an exec session, by default as the command's user, and returns its path. */
-  async #create(settings: Readonly<Record<string, unknown>>): Promise<string> {
-    const body = { User: this.#spec.user, ...settings };
-    const path = `${containerPath(this.containerId)}/exec`;
-    const answer = await this.#api.expect({ what: START, method: "POST", path, body }, [201]);
-    const { Id } = decodeAnswer(START, object({ Id: anyString }), answer);
-    return `/libpod/exec/${encodeURIComponent(Id)}`;
+  /** Waits for the hang-up for a limited time, after which it goes on for as long as the command is attached. */
+  #hangUp(): Promise<void> {
+    const command = { containerId: this.containerId, user: this.#spec.user, mark: this.#mark };
+    const ended = new HangUp(this.#socketPath, command, this.detached).run();
+    return withDeadline(HANG_UP_MS, "end the command", (signal) => untilAborted(ended, signal));
   }
 }

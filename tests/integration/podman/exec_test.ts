@@ -5,6 +5,7 @@ import { PodmanOutput } from "../../../agent/logs/container_output.ts";
 import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import hangUp from "../../../agent/podman/exec/hang_up.sh" with { type: "text" };
 import { PodmanExec } from "../../../agent/podman/exec/podman_exec.ts";
+import type { CommandSpec } from "../../../agent/podman/exec/port.ts";
 import { labelsOf } from "../../../agent/workloads/container_labels.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { MemoryStdio, startSupportDevice } from "../../../testing/agent/support_device.ts";
@@ -13,6 +14,8 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 
 const missing = await podmanMissing();
 const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;
+/** Leaves `/tmp/committed` behind if it sees its input end. */
+const RESTORE = 'trap "" HUP; echo started; while read -r row; do :; done; : >/tmp/committed';
 const OWNER = {
   deviceId: "d",
   deploymentId: crypto.randomUUID(),
@@ -57,18 +60,21 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     waitUntil("the command's end", async () => (await leftovers()).length === jobs.length, 30_000, 200).catch(
       async () => assertEquals(await leftovers(), jobs),
     );
-  /**
-   * Starts a command whose input stays open. It leaves `/tmp/committed` behind if it sees that input end.
-   *
-   * @param wrap Builds the command around the script that restores
-   */
-  const startRestore = async (flags: string[] = [], wrap = (script: string) => script) => {
+  /** Starts a command whose input stays open. */
+  const startRestore = async (flags: string[] = [], script = `cat | (${RESTORE})`) => {
     const stdio = new MemoryStdio();
     stdio.stdin.read = () => new Promise(() => {});
-    const restore = `(trap "" HUP; echo started; while read -r row; do :; done; : >/tmp/committed)`;
-    const running = start(wrap(`cat | ${restore}`), ["-i", ...flags], stdio);
+    const running = start(script, ["-i", ...flags], stdio);
     await waitUntil("the restore", () => stdio.stdout.bytes.length > 0);
     return running;
+  };
+  /** Starts a command, and returns once the agent has tried to end it after its first output. */
+  const abandon = async (spec: CommandSpec) => {
+    const command = await commands.start(id, spec, new AbortController().signal);
+    const started = Promise.withResolvers<void>();
+    const waiting = command.wait(async () => started.resolve());
+    await started.promise;
+    await Promise.all([assertRejects(() => waiting), command[Symbol.asyncDispose]()]);
   };
   const assertNotCommitted = async () => assertEquals(await inside("test -e /tmp/committed || echo no"), "no\n");
 
@@ -144,26 +150,48 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
     await untilOnlyLeft();
     await assertNotCommitted();
   });
+  await inside(`printf '%s\\n' app:x:7:7::/:/bin/sh other:x:8:8::/:/bin/sh >>/etc/passwd; busybox mkdir /tmp/bin`);
+  /** Puts a shell of the application's own first into its PATH. */
+  const plantShell = async (script: string) => {
+    await inside(
+      `printf '%s\\n' '#!/bin/sh' '${script}' 'exec /bin/sh "$@"' >/tmp/bin/sh; busybox chmod +x /tmp/bin/sh`,
+    );
+    return { [Symbol.asyncDispose]: async () => void await inside("busybox rm /tmp/bin/sh") };
+  };
+  const su = (user: string, script: string) => `busybox su ${user} -c '${script}'`;
   for (
-    const [who, wrap] of [
-      ["the command", (script: string) => `exec busybox su app -c '${script}'`],
-      ["a child of the command", (script: string) => `busybox su app -c '${script}'; true`],
+    const [who, script] of [
+      ["the command", `exec ${su("app", `cat | (${RESTORE})`)}`],
+      ["a child of the command", `${su("app", `cat | (${RESTORE})`)}; : >/tmp/committed`],
+      ["the reader", `cat | ${su("app", RESTORE)}`],
+      ["the writer", `${su("app", "cat")} | (${RESTORE})`],
+      ["each end", `${su("app", "cat")} | ${su("other", RESTORE)}`],
     ] as const
   ) {
-    await t.step(`ends a pipeline before its input if ${who} has changed its user`, async () => {
-      // The privileged hang-up must not run a program that the application has put into its own PATH.
-      await inside(`echo app:x:7:7::/:/bin/sh >>/etc/passwd; busybox mkdir -p /tmp/bin
-        printf '%s\\n' '#!/bin/sh' 'busybox grep CapEff /proc/$$/status >>/tmp/capabilities' 'exec /bin/sh "$@"' >/tmp/bin/sh
-        busybox chmod +x /tmp/bin/sh`);
-      const { exited, interrupt } = await startRestore([], wrap);
-      interrupt();
-      assertEquals(await exited, 130);
-      await untilOnlyLeft();
-      await assertNotCommitted();
-      const ordinary = await inside("busybox rm /tmp/bin/sh; busybox grep CapEff /proc/1/status");
-      assertEquals(await inside("busybox sort -u /tmp/capabilities"), ordinary);
-    });
+    await t.step(
+      `ends a pipeline before its input, and without privileges, if ${who} has changed its user`,
+      async () => {
+        await using _ = await plantShell("busybox grep CapBnd /proc/$$/status >>/tmp/capabilities");
+        await inside("busybox chmod 666 /tmp/capabilities");
+        const { exited, interrupt } = await startRestore([], script);
+        interrupt();
+        assertEquals(await exited, 130);
+        await untilOnlyLeft();
+        await assertNotCommitted();
+        assertEquals(
+          await inside("busybox sort -u /tmp/capabilities"),
+          await inside("busybox grep CapBnd /proc/1/status"),
+        );
+      },
+    );
   }
+  await t.step("runs nothing as another user at the word of a shell that is not root's", async () => {
+    const spec = { command: ["/bin/sh", "-c", "echo; exec sleep 777"], stdin: false, user: "7" };
+    await using _ = await plantShell("case $4 in FLEET*) busybox id -u >>/tmp/users; echo 0:0; echo 8:8 1; esac");
+    await abandon(spec);
+    await untilOnlyLeft();
+    assertEquals(await inside("cat /tmp/users"), "7\n");
+  });
   await t.step("leaves alone the jobs that have detached themselves", async () => {
     // The second job does what nohup does, which Debian's BusyBox lacks.
     const jobs = `busybox setsid /bin/sleep 701 & (trap "" HUP; exec /bin/sleep 702) & (/bin/sleep 703 &)`;
@@ -216,12 +244,7 @@ Deno.test(`fleetctl exec${skipped}`, { ignore: missing !== undefined }, async (t
   });
   await t.step("keeps the input of a command open if it cannot end that command", async () => {
     await engine.start(id);
-    const spec = { command: ["busybox", "env", "-i", "sh", "-c", "echo; cat; : >/tmp/committed"], stdin: true };
-    const command = await commands.start(id, spec, new AbortController().signal);
-    const started = Promise.withResolvers<void>();
-    const waiting = command.wait(async () => started.resolve());
-    await started.promise;
-    await Promise.all([assertRejects(() => waiting), command[Symbol.asyncDispose]()]);
+    await abandon({ command: ["busybox", "env", "-i", "sh", "-c", "echo; cat; : >/tmp/committed"], stdin: true });
     // Another command takes much longer than an end of input would take to arrive.
     await run("true");
     await assertNotCommitted();
