@@ -59,7 +59,7 @@ export async function requestRestart(
 ): Promise<void> {
   const what = `${restartTargetText(target)} on ${deviceId}`;
   const requests = new DeviceRequests(link, deviceId, `restart ${what}`);
-  await requireRestarts(requests, target);
+  await requireRestarts(requests);
   const id = crypto.randomUUID();
   const at = new Date(await requests.brokerNowMs()).toISOString();
   const record = (outcome: RestartRecord["outcome"], message?: string) =>
@@ -115,7 +115,7 @@ function adviceAfterExit(deviceId: string, target: RestartTarget): string {
   return `to start it without the files that it has left outside its volumes: ${command}`;
 }
 
-async function requireRestarts(requests: DeviceRequests, target: RestartTarget): Promise<void> {
+async function requireRestarts(requests: DeviceRequests): Promise<void> {
   const { agentVersion, restart } = await requests.info();
   if (restart === undefined) {
     throw requests.error("E_RESTART", `its agent ${agentVersion} is too old for that; upgrade it`);

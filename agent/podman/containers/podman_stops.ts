@@ -147,7 +147,9 @@ export class PodmanStops {
         if (answered === undefined) continue;
         // Podman also answers with an error if it has stopped the container and then fails to clean up. Ubuntu's
         // AppArmor profiles cause that, because they keep Podman from ending its network helper.
-        if ("error" in answered && !isExited(state)) throw answered.error;
+        // On a full disk, Podman cannot even inspect a container whose exit it has no space to record.
+        const hasExited = isExited(state) || isDiskFull && state === "";
+        if ("error" in answered && !hasExited) throw answered.error;
         return { answer, endsMs: unsignalledMs + allowedS * 1_000 };
       }
     };

@@ -3,6 +3,7 @@ import { assertAlmostEquals, assertEquals, assertGreater, assertLess, assertMatc
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { RESTART_BEGINS_WITHIN_MS, type RestartTarget } from "../../../contracts/history/restart.ts";
 import type { VolumeReport } from "../../../contracts/support/volume_transfers.ts";
+import { createLogger } from "../../../lib/log.ts";
 import {
   app,
   deploy,
@@ -276,14 +277,17 @@ storyTest("a kill at the timeout is reported until the container stops in time, 
   await world.until("the end of the report", () => killed() === undefined, 120_000);
 }, stack("1"));
 
-storyTest("a kill that Podman makes while no agent runs is reported", async (world) => {
+storyTest("a kill that Podman makes while no agent runs is logged and reported", async (world) => {
   delayStops(world, { api: Infinity });
   desire(world, stack("2"));
   await world.clock.advance(60_000);
   await world.end();
   await world.clock.advance(TIMEOUT_S * 1_000);
   world.engine.alter(idOf(world, "api"), { exitedAtS: Math.floor(world.clock.nowMs() / 1_000) - 65 });
+  const lines: string[] = [];
+  world.log = createLogger({ sink: (line) => lines.push(line), format: "json" });
   world.begin();
   await until(world, "ready");
+  assertMatch(lines.join(), /did not stop in time","deployment":"web-1","container":"api","stopTimeoutSeconds":300/);
   assertEquals(view(world)?.killed?.map(({ container }) => container), ["api"]);
 }, stack("1"));
