@@ -65,7 +65,7 @@ export class HangUp {
     let unfinished = "";
     const serving = copyOutput(socket, false, async (_, bytes) => {
       const lines = (unfinished + new TextDecoder().decode(bytes)).split("\n");
-      unfinished = lines.pop()!.slice(0, LINE_MAX);
+      unfinished = lines.pop()?.slice(0, LINE_MAX) ?? "";
       // A user whose run fails may not be the one that has the command.
       for (const line of lines) await this.#serve(line).catch(() => {});
     });
