@@ -198,7 +198,13 @@ const keptStop = object({
 export type KeptStop = Decoded<typeof keptStop>;
 
 /** The kill of a container that had not exited within its stop timeout. `atMs` is in ms since the epoch. */
-const keptKill = object({ slot: slotText, atMs: integer(0), timeoutS: integer(0) });
+const keptKill = object({
+  slot: slotText,
+  atMs: integer(0),
+  timeoutS: integer(0),
+  /** The deployment's name, by which an export finds the kill after the deployment has left. */
+  deployment: optional(resourceName),
+});
 export type KeptKill = Decoded<typeof keptKill>;
 
 const keptWorkload = object({

@@ -95,7 +95,8 @@ export const volumeReport = object({
     optional(integer(0)),
   ),
   killed: described(
-    "With 'sending': the containers that write to the volumes, and were killed at their stop timeout.",
+    "With 'sending': the containers that write to the volumes, and were killed at their stop timeout. " +
+      "If the deployment has left the device: all that were killed then.",
     optional(list(containerName, DEPLOYMENT_CONTAINERS_MAX)),
   ),
   downMs: described(

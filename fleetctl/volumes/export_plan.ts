@@ -39,6 +39,18 @@ export function leftOutOf(plan: VolumePlan, manifest: Manifest = []): string[] {
   return [...new Set([...plan.leftOut, ...bindMounts])];
 }
 
+/**
+ * Picks the killed containers whose writes the archive may lack. A device that no longer runs the deployment names all that
+ * it has killed, so the manifest decides about those that it knows.
+ */
+export function killedWriters(killed: readonly string[], plan: VolumePlan, manifest: Manifest = []): string[] {
+  if (plan.deployment !== undefined) return [...killed];
+  const harmless = manifest.filter(({ volumes = [] }) =>
+    !volumes.some(({ readOnly, source, type }) => type === "named" && !readOnly && plan.volumes.includes(source))
+  );
+  return killed.filter((name) => !harmless.some((container) => container.name === name));
+}
+
 /** Says what an export does, to follow "This would …". */
 export function exportEffect({ deployment, volumes }: VolumePlan, file: string, exists: boolean): string {
   const names = volumes.join(", ");

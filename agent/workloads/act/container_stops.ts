@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { defined } from "../../../contracts/core/defined.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { CONTAINER_STOP_SHORT_S, DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import { onAbort } from "../../../lib/async.ts";
@@ -223,9 +224,10 @@ export class ContainerStops {
   }
 
   #noteKill({ labels }: EngineContainer, { endsAtMs, slot, timeoutS }: KeptStop): void {
-    this.#kills.set(slot, { slot, atMs: endsAtMs, timeoutS });
+    const deployment = labels[LABELS.deployment];
+    this.#kills.set(slot, defined({ slot, atMs: endsAtMs, timeoutS, deployment }));
     this.#options.log.warn("killed a container that did not stop in time", {
-      deployment: labels[LABELS.deployment],
+      deployment,
       container: labels[LABELS.container],
       stopTimeoutSeconds: timeoutS,
     });

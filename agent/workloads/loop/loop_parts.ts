@@ -163,7 +163,7 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   };
 
   const { serverNowMs = () => clock.nowMs() } = options;
-  const transferParts = { announceStop, changes, lookAgainIn, restarts, serverNowMs, survey, wake };
+  const transferParts = { announceStop, changes, lookAgainIn, restarts, serverNowMs, stops, survey, wake };
   const transfers = new RequestedTransfers({ ...options, ...transferParts, upkeepAttempts });
 
   return { ...options, lookAgainIn, save, ...observing, ...fetching, ...acting, ...remedies, comebacks, transfers };

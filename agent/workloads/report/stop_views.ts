@@ -23,6 +23,6 @@ export function stopFields(
   return { ...stopping.length > 0 && { stopping }, ...killed.length > 0 && { killed } };
 }
 
-function containerIn(slotKey: string): string {
+export function containerIn(slotKey: string): string {
   return slotKey.slice(slotKey.indexOf("/") + 1);
 }

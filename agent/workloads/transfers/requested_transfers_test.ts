@@ -208,6 +208,22 @@ test("an export names the killed containers that write to its volumes, and no ot
   }
 });
 
+test(
+  "an export names the containers that were killed when their deployment left, also after a reboot",
+  async (device, world) => {
+    world.engine.stopMsOf = ({ name }) => name === "web-1.db" ? Infinity : 0;
+    world.desire([]);
+    await world.until("the shop has left", () => world.engine.all.length === 0);
+    await world.clock.advance(60_000);
+    reboot(world);
+    world.begin();
+    for (const [deployment, killed] of [["web-1", ["db"]], ["web-2", undefined]] as const) {
+      assertEquals(await device.run({ export: { deployment, declared: ["rows"] } }), undefined);
+      assertEquals(device.reports.find(({ step }) => step === "sending")?.killed, killed && [...killed]);
+    }
+  },
+);
+
 test("a transfer's downtime lasts until the last container is up again", async (device, world) => {
   for (const request of [device.importRequest(), EXPORT]) {
     world.engine.stopMsOf = () => 4_000;

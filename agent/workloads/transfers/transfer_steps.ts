@@ -6,6 +6,7 @@
  */
 import { defined } from "../../../contracts/core/defined.ts";
 import { instantAt } from "../../../contracts/core/formats.ts";
+import { DEPLOYMENT_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import { ARCHIVE_SCHEMA } from "../../../contracts/support/volume_archive.ts";
 import type {
   ExportRequest,
@@ -18,10 +19,12 @@ import { pause, untilAborted } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import type { LocalCopy, VolumeSwap } from "../../podman/transfer_port.ts";
+import type { ContainerStops } from "../act/container_stops.ts";
 import type { ContainerSurvey } from "../observe/container_survey.ts";
 import { namedVolumesOf } from "../plan/deployment_record.ts";
 import type { Restarted } from "../plan/plan_restart.ts";
 import type { RestartOptions } from "../remedies/apply_restart.ts";
+import { containerIn } from "../report/stop_views.ts";
 import { leftOutOf } from "./left_out.ts";
 import type { LoopTurns } from "./loop_turns.ts";
 import {
@@ -72,6 +75,7 @@ export interface TransferParts {
   readonly deviceId: string;
   readonly engine: Pick<ContainerEngine, "checkouts" | "transfers">;
   readonly survey: Pick<ContainerSurvey, "inspectionOf">;
+  readonly stops: Pick<ContainerStops, "kept">;
   readonly turns: Pick<LoopTurns<TransferPass>, "take">;
   readonly clock: Clock;
   readonly serverNowMs: () => number;
@@ -114,11 +118,19 @@ export async function runExport(request: ExportRequest, client: TransferClient, 
     return await stopFor("export", current, options, parts, signal, copy);
   });
   const { content, sizeBytes } = await transfers.openCopy();
-  const writers = killed.filter(({ slot }) => writesTo(slot.wanted, volumes)).map(({ name }) => name);
+  const writers = plan.record === undefined && killed.length === 0
+    ? killedAtRemoval(request.deployment, parts)
+    : killed.filter(({ slot }) => writesTo(slot.wanted, volumes)).map(({ name }) => name);
   const sending = defined({ step: "sending" as const, tarBytes: sizeBytes, stoppedMs });
   client.report(writers.length === 0 ? sending : { ...sending, killed: writers });
   await client.send(content);
   client.report(await withinReadyWait(clock, signal, ended));
+}
+
+/** The containers that were killed when a deployment left the device. Which volumes they wrote to is no longer known here. */
+function killedAtRemoval(deployment: string, { stops }: TransferParts): string[] {
+  const kills = stops.kept.kills?.filter((kill) => kill.deployment === deployment);
+  return [...new Set(kills?.map(({ slot }) => containerIn(slot)))].slice(-DEPLOYMENT_CONTAINERS_MAX);
 }
 
 async function withinReadyWait(clock: Clock, signal: AbortSignal, ended: Promise<VolumeReport>): Promise<VolumeReport> {

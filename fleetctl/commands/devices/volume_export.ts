@@ -20,7 +20,7 @@ import { EXIT } from "../../errors.ts";
 import { note, type ProgressReporter, say, type Terminal } from "../../render/terminal.ts";
 import { type CommandRunner, requireActiveStore } from "../../runner.ts";
 import { checkTarget, pathAfterKill, writeArchive } from "../../volumes/archive_file.ts";
-import { exportEffect, exportRequest, leftOutOf, type Manifest } from "../../volumes/export_plan.ts";
+import { exportEffect, exportRequest, killedWriters, leftOutOf, type Manifest } from "../../volumes/export_plan.ts";
 import { inspectArchive } from "../../volumes/inspect_archive.ts";
 import { bytesOfTotal, downtimeLine, withTerminalProgress } from "../../volumes/progress.ts";
 import { planAfterRemoval } from "../../volumes/retired_device.ts";
@@ -55,6 +55,8 @@ interface Exported {
   readonly plan: VolumePlan;
   readonly path: string;
   readonly sizeBytes: number;
+  /** The killed containers whose last writes the archive may lack. */
+  readonly killed: readonly string[];
   /** The fields of the device's reports from `sending` on. */
   readonly reported: VolumeReport;
 }
@@ -82,26 +84,29 @@ async function exportCommand(options: ExportOptions, runner: CommandRunner): Pro
   const { exists } = await checkTarget(options.output);
   const exported = await withSupportConnection(runner, options, async (connection) => {
     const { client, recordTransfer } = connection;
-    const request = await reviewExport({ ...options, exists }, connection, runner);
+    const { manifest, request } = await reviewExport({ ...options, exists }, connection, runner);
     if (options.dryRun) return undefined;
     const detail = joined([request.deployment, request.only?.join(", ")], ": ");
     const event = defined({ action: "VolumeExport", detail });
     const state: TransferState = { isDone: false };
     const follow = (report: ProgressReporter) =>
-      client.withStream({ volumes: { export: request } }, (stream) => receive(stream, options, state, report));
+      client.withStream(
+        { volumes: { export: request } },
+        (stream) => receive(stream, { ...options, manifest }, state, report),
+      );
     return await recordTransfer(event, state, () => withTerminalProgress(terminal, "exporting", follow));
   });
   if (exported === undefined) return;
   await printResult(exported, options, terminal);
-  if (exported.reported.killed !== undefined) runner.exitCode = EXIT.killed;
+  if (exported.killed.length > 0) runner.exitCode = EXIT.killed;
 }
 
-/** Checks that the export can be made, says what it leaves out, and asks for confirmation. Returns the request. */
+/** Checks that the export can be made, says what it leaves out, and asks for confirmation. */
 async function reviewExport(
   options: ExportOptions & { readonly exists: boolean },
   { client, core }: SupportConnection,
   runner: CommandRunner,
-): Promise<ExportRequest> {
+): Promise<{ readonly request: ExportRequest; readonly manifest: Manifest }> {
   const { signal, terminal } = runner.world;
   const { allowRunning = false, deployment, deviceId, exists, output, volume = [], what } = options;
   await requireTransfers(client);
@@ -118,7 +123,7 @@ async function reviewExport(
   for (const phrase of leftOutOf(plan, manifest)) await note(terminal, `the export leaves out ${phrase}`);
   const effect = printable(exportEffect(plan, output, exists));
   await reviewConsequence({ action: `Export from ${deviceId}`, effect }, options, terminal);
-  return request;
+  return { request, manifest };
 }
 
 /**
@@ -146,16 +151,17 @@ async function consultFleet(
 /** Follows an export on its stream, and keeps `state` up to date. */
 async function receive(
   stream: Stream,
-  { deviceId, output }: ExportOptions,
+  { deviceId, manifest, output }: ExportOptions & { readonly manifest: Manifest },
   state: TransferState,
   report: ProgressReporter,
 ): Promise<Exported> {
   const plan = await readPlan(stream);
   report("the device is copying");
   let reported = await readUntil("sending", stream);
-  const { killed, tarBytes } = reported;
-  state.remark = killed && `killed ${killed.join(", ")}`;
-  const path = killed === undefined ? output : await pathAfterKill(output, systemClock.nowMs());
+  const { tarBytes } = reported;
+  const killed = killedWriters(reported.killed ?? [], plan, manifest);
+  if (killed.length > 0) state.remark = `killed ${killed.join(", ")}`;
+  const path = killed.length === 0 ? output : await pathAfterKill(output, systemClock.nowMs());
   async function* writtenTo(file: WritableFile) {
     for await (const chunk of readData(stream, (later) => reported = { ...reported, ...later })) {
       await file.write(chunk);
@@ -168,17 +174,17 @@ async function receive(
       onProgress: (doneBytes) => report(`received ${bytesOfTotal(doneBytes, tarBytes)}`),
     }));
   state.isDone = true;
-  return { plan, path, sizeBytes, reported };
+  return { plan, path, sizeBytes, killed, reported };
 }
 
 async function printResult(
-  { path, plan, reported, sizeBytes }: Exported,
+  { killed, path, plan, reported, sizeBytes }: Exported,
   { deployment, deviceId }: ExportOptions,
   terminal: Terminal,
 ): Promise<void> {
   const done = `exported ${plan.volumes.join(", ")} from ${deviceId} to ${printable(path)} (${byteSize(sizeBytes)})`;
   await say(terminal, `${done}\n${downtimeLine(deployment, reported)}`);
-  for (const name of reported.killed ?? []) {
+  for (const name of killed) {
     const loss = "what it had not saved is missing from the archive and from the device; raise its stopTimeoutSeconds";
     await note(terminal, `${deployment}/${name} on ${deviceId} did not stop in time and was killed, so ${loss}`);
   }
