@@ -28,7 +28,7 @@ type OperatorRecord = Awaited<ReturnType<FleetAccess["operatorInfo"]>>;
  * Checks all specs of a command before it asks, previews or writes anything. Only warns if the operator's record is
  * absent or unreadable, because a fleet may be set up before its operator starts.
  *
- * @throws {FleetError} `E_CONFLICT`
+ * @throws {FleetError} `E_STATE`
  */
 export async function refuseDroppedFields(
   verb: string,
@@ -76,6 +76,6 @@ function checkFields(verb: string, { kind, name, spec }: SpecWrite, record: Oper
   if (field === undefined || operator === undefined) return field;
   const problem = `${field}: fleet-operator ${operator.version} is too old for this setting`;
   throw new FleetError(`Cannot ${verb} ${qualifiedName(kind, name)}: ${problem}; ${UPGRADE_OPERATOR}`, {
-    code: "E_CONFLICT",
+    code: "E_STATE",
   });
 }

@@ -37,7 +37,9 @@ Deno.test("apply stores nothing if the operator would drop a field of any docume
   const items = [manifest("first"), manifest("web", { init: true })];
   await record({ entrySchema: 5 });
   for (const flags of ["--dry-run", ""]) {
-    assertStringIncludes((await apply(items, flags)).err, `Cannot apply ${INIT_REFUSED}`);
+    const { code, err } = await apply(items, flags);
+    // No hint follows, since only an upgrade helps.
+    assertEquals([code, err], [EXIT.conflict, `fleetctl: Cannot apply ${INIT_REFUSED}\n`]);
   }
   assertEquals(await fleet.store.list("FleetDeployment"), []);
   // The record of 0.5.0 names no schema.
