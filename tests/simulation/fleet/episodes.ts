@@ -151,6 +151,11 @@ async function unhealthyEverywhere({ admin, kind, stage }: Cast): Promise<void> 
   await admin.change(kind, undefined, { maxInFlight: undefined });
   await stage.run(240);
   await stage.judgeStatus();
+  // A stack has a volume, so a new image fails only after the ten minutes that it gets for a migration.
+  if (kind === "deployment" && stage.variant.stack !== undefined && !chronicle.rollouts[kind]?.hold) {
+    await stage.run(600);
+    await stage.judgeStatus();
+  }
   const waiting = truth.targets(kind).length - truth.startedSince(kind, 0).length;
   assert(
     waiting === 0 || chronicle.rollouts[kind]?.hold,
