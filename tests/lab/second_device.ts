@@ -10,10 +10,15 @@ import { DEVICE_ID, type LabFleet, type LabFleetOptions } from "./lab_fleet.ts";
 
 export const SECOND_ID = "lab-2";
 
-/** Boots a device in a site of its own, and installs the first device's release on it, with the default timings. */
+/**
+ * Boots a device in a site of its own, and installs a release on it, with the default timings.
+ *
+ * @param version Of a release that `lab.makeRelease()` has made. Default the first device's
+ */
 export async function startSecondDevice(
   lab: LabFleet,
   { hasPlainRoot = false, setupOptions = "" }: Pick<LabFleetOptions, "hasPlainRoot" | "setupOptions">,
+  version = "1.0.0",
 ): Promise<Device> {
   const { directory, operatorPassword, passwords, server } = lab.fleet;
   await server.reload(fleetAccountsConfig({
@@ -26,7 +31,7 @@ export async function startSecondDevice(
   await second.boot();
   await second.exec(["systemctl", "is-system-running", "--wait"]);
   const options = `${lab.configuration.replaceAll(DEVICE_ID, SECOND_ID)} ${setupOptions}`;
-  await second.sh(`sh /mnt/share/release-1.0.0-script/install.sh --form script --deno ${lab.denoCopy} ${options}`);
+  await second.sh(`sh /mnt/share/release-${version}-script/install.sh --form script --deno ${lab.denoCopy} ${options}`);
   undo.move();
   return second;
 }

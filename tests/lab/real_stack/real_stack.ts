@@ -18,7 +18,7 @@ export const STACK_PORT = 8080;
 export const STACK_TOOLS: readonly string[] = ["curl", "docker-registry", "mmdebstrap"];
 
 const COMPOSE_FILE = fileURLToPath(new URL("compose.yaml", import.meta.url));
-const ONLY_SERVERS_FILE = fileURLToPath(new URL("only_servers.yaml", import.meta.url));
+const LONG_STOPS_FILE = fileURLToPath(new URL("long_stops.yaml", import.meta.url));
 
 /** What a release of the stack consists of. */
 interface StackRelease {
@@ -26,8 +26,8 @@ interface StackRelease {
   readonly api?: string;
   /** Any tag. Default `1` */
   readonly db?: string;
-  /** Whether to leave out nginx and the API. Default no */
-  readonly onlyServers?: boolean;
+  /** Whether nginx and the API get the time to finish a payment. Default no */
+  readonly hasLongStops?: boolean;
 }
 
 /** The stack's registry, and what a team does to release the stack. */
@@ -60,12 +60,12 @@ export class RealStack implements AsyncDisposable {
   }
 
   /** Pushes the images of a release, converts the Compose file, and applies the manifest to the lab's group. */
-  async apply(fleetctl: Fleetctl, { api = "1", db = "1", onlyServers = false }: StackRelease = {}): Promise<void> {
+  async apply(fleetctl: Fleetctl, { api = "1", db = "1", hasLongStops = false }: StackRelease = {}): Promise<void> {
     await this.push("db", db);
     await this.push("broker", "1");
     await this.push("api", api);
     await this.push("web", "1");
-    const files = onlyServers ? [COMPOSE_FILE, ONLY_SERVERS_FILE] : [COMPOSE_FILE];
+    const files = hasLongStops ? [COMPOSE_FILE, LONG_STOPS_FILE] : [COMPOSE_FILE];
     const manifest = await fleetctl(
       ...["deployment", "from-compose", ...files, "--name", STACK_NAME, "--group", GROUP],
       ...["--env", `REGISTRY=${this.registry.host}`, "--env", `API_VERSION=${api}`, "--env", `DB_VERSION=${db}`],
@@ -78,15 +78,6 @@ export class RealStack implements AsyncDisposable {
   async release(fleetctl: Fleetctl, release: StackRelease = {}): Promise<void> {
     await this.apply(fleetctl, release);
     await untilStackIs(fleetctl, "Ready");
-  }
-
-  /**
-   * Deploys the first version in a way that works with every agent. The servers go first, because an agent of 0.2.0 takes
-   * the API's exits for a failure while the database is being created.
-   */
-  async install(fleetctl: Fleetctl): Promise<void> {
-    await this.release(fleetctl, { onlyServers: true });
-    await this.release(fleetctl);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

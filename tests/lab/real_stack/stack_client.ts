@@ -16,7 +16,9 @@ import { STACK_PORT } from "./real_stack.ts";
 const STEADY_ROUNDS = 8;
 const SERVED_TIMEOUT_MS = 180_000;
 /** Only a site has the interface `site`, so no request can leave the lab while a device's network is being set up. */
-const CURL = "curl --silent --show-error --fail --noproxy * --interface if!site --connect-timeout 1 --max-time 10";
+const CURL = "curl --silent --show-error --fail --noproxy * --interface if!site --connect-timeout 1";
+const REQUEST_TIMEOUT_S = 10;
+const PAYMENT_TIMEOUT_S = 120;
 
 interface RequestBody {
   readonly type: string;
@@ -55,6 +57,15 @@ export class StackClient implements AsyncDisposable {
     return record.outagesMs.splice(0);
   }
 
+  /** Makes a request that takes 50 seconds and then stores a row. Fails unless the stack acknowledges that row. */
+  async pay(): Promise<void> {
+    // The rows of the other requests are positive.
+    const row = -Date.now();
+    const answer = await this.ask("POST", `/api/sales/${row}`, undefined, PAYMENT_TIMEOUT_S);
+    assertEquals(answer, "stored", `the payment: ${this.#lastError}`);
+    this.record.acknowledged.push(row);
+  }
+
   async #run(pauseMs: number): Promise<void> {
     // Counting from the time keeps the rows apart from those of an earlier client.
     for (let row = Date.now(); !this.#isClosed; row++) {
@@ -68,12 +79,17 @@ export class StackClient implements AsyncDisposable {
   }
 
   /** Returns the stack's answer, or undefined if the request fails. */
-  async ask(method: string, path: string, body?: RequestBody): Promise<string | undefined> {
+  async ask(
+    method: string,
+    path: string,
+    body?: RequestBody,
+    timeoutS = REQUEST_TIMEOUT_S,
+  ): Promise<string | undefined> {
     const { address, isOn, onGateway: [program = "", ...args] } = this.#device;
     if (!isOn) return undefined;
     const url = `http://${address}:${STACK_PORT}${path}`;
     const data = body === undefined ? [] : ["--header", `content-type: ${body.type}`, "--data-raw", body.text];
-    const request = [...CURL.split(" "), "--request", method, ...data, url];
+    const request = [...CURL.split(" "), "--max-time", `${timeoutS}`, "--request", method, ...data, url];
     const { code, err, out } = await tryProgram(program, [...args, ...request]);
     if (code === 0) return out.trim();
     this.#lastError = err.trim();

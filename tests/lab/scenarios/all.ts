@@ -36,6 +36,7 @@ import { POWER_CUTS } from "./power_cuts.ts";
 import { CONTROL_PLANE } from "./control_plane.ts";
 import { PRODUCTION_GUIDES } from "./production_guide.ts";
 import { BEHIND_A_PROXY } from "./proxy.ts";
+import { LONG_STOPS } from "./long_stops.ts";
 import { REAL_STACK } from "./real_stack.ts";
 import { REBOOTS } from "./reboots.ts";
 import { RECOVERY } from "./recovery.ts";
@@ -97,6 +98,7 @@ export const SCENARIOS: readonly Scenario[] = [
   STABLE_ADDRESSES,
   COMPOSE_STACK,
   REAL_STACK,
+  LONG_STOPS,
   FROM_COMPOSE,
   SUPPORT,
   ...VOLUMES,

@@ -58,7 +58,7 @@ async function bytesToRelease(stack: RealStack, fleetctl: Fleetctl, api: string)
 async function takeEveryVersion(lab: LabFleet, stack: RealStack, fleetctl: Fleetctl, note: NoteFigure): Promise<void> {
   const { device } = lab;
   const { registry } = stack;
-  await stack.install(fleetctl);
+  await stack.release(fleetctl);
   await using client = new StackClient(device);
   await client.served("1");
   const updateBytes = await bytesToRelease(stack, fleetctl, "2");
@@ -111,7 +111,7 @@ export const IMAGE_DELTAS: Scenario = {
       await using other = await LabFleet.start({ ...WORKLOAD_OPTIONS, system: lab.device.system });
       await trustRegistry(other.device, stack.registry);
       await withOperator(other, async (fleetctl) => {
-        await stack.install(fleetctl);
+        await stack.release(fleetctl);
         await story(fleetctl);
       }).catch(async (cause) => {
         throw new Error(`Another device has failed: ${cause}\n${await other.evidence()}`, { cause });

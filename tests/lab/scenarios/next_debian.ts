@@ -161,7 +161,7 @@ export const NEXT_DEBIAN: Scenario = {
       const { fleetctl } = packages;
       await using stack = await RealStack.start(lab);
       await ship(lab);
-      await stack.install(fleetctl);
+      await stack.release(fleetctl);
       await using client = new StackClient(device);
       await client.served("1");
 

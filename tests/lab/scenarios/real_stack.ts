@@ -6,21 +6,25 @@
 import { assert, assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
 import { reportedDeployments } from "../../../testing/agent/reported_deployments.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { RELEASE_0_2_0 } from "../../compatibility/kept_releases.ts";
+import { PREVIOUS_RELEASE } from "../../compatibility/kept_releases.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { type Fleetctl, GROUP, runEnd, withOperator } from "../lab_operator.ts";
-import { askPodman } from "../lab_podman.ts";
+import { askPodman, trustRegistry } from "../lab_podman.ts";
+import { runParts } from "../parts.ts";
 import { RealStack, STACK_NAME, STACK_TOOLS, untilStackIs } from "../real_stack/real_stack.ts";
 import { StackClient } from "../real_stack/stack_client.ts";
 import type { Service } from "../real_stack/stack_images.ts";
 import { assertEnd, type Scenario } from "../scenario.ts";
+import { SECOND_ID, startSecondDevice } from "../second_device.ts";
+import { skipWatch } from "../skip_watch.ts";
 import { AptLab, FAST_APT } from "../system_upgrade_lab.ts";
 
 const PACKAGE = { name: "lab-app", version: "1.0" } as const;
-/** The generation of the stack's first complete version. The one before it has only the servers. */
-const FIRST_GENERATION = "2";
+const FIRST_GENERATION = "1";
+const TODAY = { version: "1.1.0", form: "script" } as const;
+const SETUP = { setupOptions: "--podman --allow-exec" } as const;
 const SERVICES: readonly Service[] = ["api", "broker", "db", "web"];
 
 interface Versions {
@@ -39,12 +43,12 @@ interface Step {
   run(): Promise<unknown>;
 }
 
-function stepsOf(lab: LabFleet, stack: RealStack, fleetctl: Fleetctl): Step[] {
+function stepsOf(lab: LabFleet, stack: RealStack, fleetctl: Fleetctl, client: StackClient) {
   const first = { api: "1", db: "1" };
-  const release = (versions: Versions) => ({
+  const release = (versions: Versions, hasLongStops = false) => ({
     versions,
     async run() {
-      await stack.apply(fleetctl, versions);
+      await stack.apply(fleetctl, { ...versions, hasLongStops });
       await untilInstalled(lab, fleetctl);
     },
   });
@@ -58,8 +62,15 @@ function stepsOf(lab: LabFleet, stack: RealStack, fleetctl: Fleetctl): Step[] {
     await untilInstalled(lab, fleetctl);
   };
   const both = ["api", "db"] as const;
-  return [
-    { name: "agent_upgrade", restarts: [], versions: first, run: () => upgradeAgent(lab) },
+  const paying = (name: string, restarts: readonly Service[], disturb: () => Promise<unknown>): Step => ({
+    name: `payment_during_${name}`,
+    restarts,
+    versions: first,
+    run: () => payDuring(lab.device, client, disturb),
+  });
+  const restart = () => fleetctl("restart", DEVICE_ID, STACK_NAME);
+  const start: Step[] = [{ name: "agent_upgrade", restarts: [], versions: first, run: () => upgradeAgent(lab) }];
+  const changes: Step[] = [
     { name: "api_release", restarts: ["api"], ...release({ api: "2", db: "1" }) },
     // This step must precede the database's releases. Each of those excuses the API's exits for a minute.
     { name: "failed_api_release", restarts: ["api"], ...brokenRelease("1", { api: "2", db: "1" }) },
@@ -71,12 +82,22 @@ function stepsOf(lab: LabFleet, stack: RealStack, fleetctl: Fleetctl): Step[] {
     { name: "system_upgrade", restarts: SERVICES, versions: first, run: () => upgradeSystem(lab, fleetctl) },
     { name: "power_cut", restarts: SERVICES, versions: first, run: () => cutPower(lab) },
   ];
+  const payments: Step[] = [
+    { name: "updater_upgrade", restarts: [], versions: first, run: () => upgradeUpdater(lab) },
+    { name: "long_stops", restarts: ["api", "web"], ...release({ api: "2", db: "1" }, true) },
+    paying("release", ["api"], release(first, true).run),
+    paying("restart", SERVICES, restart),
+    { name: "end_of_watch", restarts: [], versions: first, run: () => endWatch(lab) },
+    paying("export", SERVICES, () => exportStack(fleetctl)),
+    paying("reboot", SERVICES, () => reboot(lab, fleetctl)),
+  ];
+  return { changes, payments, start };
 }
 
 /** The fields of Podman's answer that the scenario reads. */
 interface Container {
   readonly Config: { readonly Hostname: string };
-  readonly State: { readonly Pid: number; readonly StartedAt: string };
+  readonly State: { readonly Pid: number; readonly StartedAt: string; readonly Status: string };
 }
 
 type Containers = Readonly<Record<Service, Container>>;
@@ -114,7 +135,7 @@ async function untilInstalled({ fleet }: LabFleet, fleetctl: Fleetctl): Promise<
 }
 
 async function upgradeAgent(lab: LabFleet): Promise<void> {
-  await assertEnd(lab, await lab.release({ version: "1.1.0" }), { version: "1.1.0", phase: "complete" });
+  await assertEnd(lab, await lab.release({ version: TODAY.version }), { version: TODAY.version, phase: "complete" });
 }
 
 /** Kills PostgreSQL, and waits until the deployment shows the crash. The API exits too, at its next query. */
@@ -137,7 +158,64 @@ async function upgradeSystem(lab: LabFleet, fleetctl: Fleetctl): Promise<void> {
 async function cutPower(lab: LabFleet): Promise<void> {
   await lab.device.cut();
   await lab.device.boot();
-  await lab.agentReady("1.1.0");
+  await lab.agentReady(TODAY.version);
+}
+
+async function reboot(lab: LabFleet, fleetctl: Fleetctl): Promise<void> {
+  await fleetctl("device", "reboot", DEVICE_ID, "--yes");
+  await waitUntil("the device to go down", () => !lab.device.isOn, 180_000);
+  await lab.device.boot();
+  await lab.agentReady(TODAY.version);
+}
+
+async function upgradeUpdater(lab: LabFleet): Promise<void> {
+  await lab.makeRelease(TODAY);
+  const { code, stderr } = await lab.installAgain("", TODAY);
+  assertEquals(code, 0, stderr);
+  await lab.agentReady(TODAY.version);
+}
+
+async function endWatch(lab: LabFleet): Promise<void> {
+  await skipWatch(lab.device);
+  await lab.agentReady(TODAY.version);
+}
+
+function exportStack(fleetctl: Fleetctl, file = "backup.tgz"): Promise<string> {
+  return fleetctl("volume", "export", DEVICE_ID, STACK_NAME, "-o", file);
+}
+
+/** Begins a payment, and then a disturbance that stops the API. The payment must end well, and only after a stop has begun. */
+async function payDuring(device: Device, client: StackClient, disturb: () => Promise<unknown>): Promise<void> {
+  const { api } = await inspectStack(device);
+  const isPaying = async () => (await device.exec(["test", "-e", `/proc/${api.State.Pid}/root/tmp/paying`])).code === 0;
+  const isStopping = async () =>
+    Object.values(await inspectStack(device)).some(({ State }) => State.Status === "stopping");
+  const disturbPayment = async () => {
+    await waitUntil("the payment to begin", isPaying);
+    const overlap = async () => {
+      await waitUntil("a stop to begin", isStopping, 60_000, 1_000);
+      assert(await isPaying(), "the payment has ended before the stop began");
+    };
+    await Promise.all([disturb(), overlap()]);
+  };
+  await Promise.all([client.pay(), disturbPayment()]);
+}
+
+/** Moves the stack to a second device during a payment. That device must serve every row that the first has acknowledged. */
+async function move(lab: LabFleet, stack: RealStack, fleetctl: Fleetctl, client: StackClient): Promise<void> {
+  await using second = await startSecondDevice(lab, SETUP, TODAY.version);
+  await trustRegistry(second, stack.registry);
+  await waitUntil("the successor to be known", () => fleetctl("get", "device", SECOND_ID).catch(() => null));
+  await fleetctl("device", "hold", SECOND_ID, "--reason", "move");
+  await payDuring(lab.device, client, async () => {
+    await fleetctl("device", "replace", DEVICE_ID, SECOND_ID, "--yes");
+    await exportStack(fleetctl, "move.tgz");
+  });
+  await fleetctl("volume", "import", SECOND_ID, "-f", "move.tgz", "--yes");
+  await fleetctl("device", "unhold", SECOND_ID);
+  await using successorClient = new StackClient(second);
+  successorClient.record.acknowledged.push(...client.record.acknowledged);
+  await successorClient.served("1");
 }
 
 async function assertNoFindings(fleetctl: Fleetctl): Promise<void> {
@@ -150,15 +228,15 @@ async function assertNoFindings(fleetctl: Fleetctl): Promise<void> {
 
 export const REAL_STACK: Scenario = {
   name: "real-stack",
-  title: "nginx, an API, PostgreSQL and Mosquitto serve a client after releases, upgrades, a crash and a power cut",
+  title: "nginx, an API, PostgreSQL and Mosquitto serve a client through releases, upgrades, failures and a move",
   // The container loop keeps its default timings, because the outages depend on them.
-  options: { commit: RELEASE_0_2_0, setupOptions: "--podman", updaterBounds: FAST_APT },
+  options: { commit: PREVIOUS_RELEASE, ...SETUP, updaterBounds: FAST_APT },
   tools: ["git", ...STACK_TOOLS, ...REPOSITORY_TOOLS],
   async run(lab, note) {
     const { device } = lab;
     await using stack = await RealStack.start(lab);
     await withOperator(lab, async (fleetctl) => {
-      await stack.install(fleetctl);
+      await stack.release(fleetctl);
       await using client = new StackClient(device);
       await client.served("1");
 
@@ -176,11 +254,23 @@ export const REAL_STACK: Scenario = {
         if (restarts.length === 0) assertEquals(outagesMs, [], "the outages");
         if (ends === "Ready") await assertNoFindings(fleetctl);
       };
-      for (const step of stepsOf(lab, stack, fleetctl)) {
-        await play(step).catch((cause) => {
-          throw new Error(`The step ${step.name} failed`, { cause });
-        });
-      }
+      const playAll = async (steps: readonly Step[]) => {
+        for (const step of steps) {
+          await play(step).catch((cause) => {
+            throw new Error(`The step ${step.name} failed`, { cause });
+          });
+        }
+      };
+      const { changes, payments, start } = stepsOf(lab, stack, fleetctl, client);
+      await playAll(start);
+      const parts = {
+        changes: () => playAll(changes),
+        async payments() {
+          await playAll(payments);
+          await move(lab, stack, fleetctl, client);
+        },
+      };
+      await runParts(lab, parts, note, () => fleetctl("describe", "deployment", STACK_NAME));
       note("acknowledged_rows", client.record.acknowledged.length);
     });
   },

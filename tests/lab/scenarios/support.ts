@@ -233,7 +233,7 @@ export const SUPPORT: Scenario = {
     await using narrowband = await startSlowLink(server.port, NARROWBAND);
     const connectThrough = ({ port }: SlowLink) => install(lab, `--nats-server nats://${kind.hostAddress}:${port}`);
     await withOperator(lab, async (fleetctl) => {
-      await stack.install(fleetctl);
+      await stack.release(fleetctl);
       assertStringIncludes(await admin.run(`fleetctl exec ${DB} -- true`, 6), "install.sh --allow-exec");
       await install(lab, `--allow-exec --allow-port ${STACK_PORT}`);
       assertStringIncludes(await admin.run(`fleetctl port-forward ${DEVICE_ID} :22`, 6), "--allow-port");

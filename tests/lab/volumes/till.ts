@@ -4,7 +4,6 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import type { KeptWorkloads } from "../../../agent/workloads/kept_workloads.ts";
 import type { Child } from "../../../testing/child_process.ts";
 import { RealRegistry } from "../../../testing/servers/podman/real_registry.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
@@ -12,6 +11,7 @@ import type { Device } from "../device.ts";
 import { AGENT, DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { type Fleetctl, GROUP, withOperator } from "../lab_operator.ts";
 import { PODMAN_STORAGE, trustRegistry } from "../lab_podman.ts";
+import { skipWatch } from "../skip_watch.ts";
 import { Workstation } from "../workstation.ts";
 import { type Rows, Sales } from "./sales.ts";
 import { pushTillImages, type TillVersion, writeTillProject } from "./till_project.ts";
@@ -75,18 +75,7 @@ export class Till {
 
   /** Ends the ten minutes after a change, in which the agent refuses exports. */
   async skipWatch(): Promise<void> {
-    const { device, lab: { paths } } = this;
-    const read = async (): Promise<KeptWorkloads> => JSON.parse(await device.sh(`cat ${paths.keptWorkloads}`));
-    if (!(await read()).deployments?.some(({ closeLookEndsMs, watch }) => closeLookEndsMs || watch)) return;
-    await device.sh(`systemctl stop ${AGENT}`);
-    const kept = await read();
-    const deployments = kept.deployments?.map((record) => ({
-      ...record,
-      closeLookEndsMs: undefined,
-      watch: undefined,
-    }));
-    await device.write(paths.keptWorkloads, JSON.stringify({ ...kept, deployments }), "0640");
-    await this.restartAgent();
+    if (await skipWatch(this.device)) await this.untilReachable();
   }
 
   async restartAgent(): Promise<void> {

@@ -1,6 +1,7 @@
 """Stores sales in PostgreSQL, and announces each over MQTT. Like many small programs, it exits without its database."""
 import signal
 import sys
+import time
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import TCPServer
@@ -9,6 +10,17 @@ import psycopg2
 from paho.mqtt import publish
 
 VERSION = Path("/app/version").read_text()
+PAYMENT_SECONDS = 50
+PAYING = Path("/tmp/paying")
+is_stopping = False
+
+
+def stop(*_):
+    """Lets a payment finish first. As with many servers, a second signal ends the program at once."""
+    global is_stopping
+    if is_stopping or not PAYING.exists():
+        sys.exit()
+    is_stopping = True
 
 
 def query(statement, *values):
@@ -27,6 +39,14 @@ class Handler(BaseHTTPRequestHandler):
         publish.single("sales", sale, qos=1, hostname="broker")
         self.answer("stored")
 
+    def do_POST(self):
+        PAYING.touch()
+        time.sleep(PAYMENT_SECONDS)
+        self.do_PUT()
+        PAYING.unlink()
+        if is_stopping:
+            sys.exit()
+
     def do_GET(self):
         if self.path == "/api/version":
             self.answer(VERSION)
@@ -44,7 +64,8 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
-signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+PAYING.unlink(missing_ok=True)
+signal.signal(signal.SIGTERM, stop)
 database = psycopg2.connect(host="db", user="postgres", connect_timeout=5)
 query("create table if not exists sales (id bigint primary key)")
 if VERSION == "broken":

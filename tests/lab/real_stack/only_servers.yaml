@@ -1,4 +1,0 @@
-# Overrides compose.yaml, so that only the database and the broker run.
-services:
-  api: !reset null
-  web: !reset null
