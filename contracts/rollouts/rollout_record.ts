@@ -115,6 +115,8 @@ export const AWAITED_REASONS = [
   "Offline",
 ] as const;
 export type AwaitedReason = (typeof AWAITED_REASONS)[number];
+/** How many workloads of earlier rollouts a deployment's record lists. */
+export const EARLIER_CONTENTS_MAX = 32;
 /** How many devices a rollout's status names for each thing that the rollout is waiting for. */
 export const AWAITED_NAMES_MAX = 3;
 /** Maximum length of a status's `waitingFor`. It leaves room for the reasons of a newer operator. */
@@ -267,6 +269,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   doubtedAt: optional(instant),
   awaitsOverdue: optional(flag),
   content: optional(object({ name: shortText, since: optional(instant) })),
+  earlier: optional(list(shortText, EARLIER_CONTENTS_MAX)),
   inheritedHold: optional(shortText),
   stableAt: optional(instant),
   crashes: optional(list(crash, CRASHES_MAX)),
@@ -326,6 +329,8 @@ export type RolloutRecord = {
    * neither.
    */
   readonly content?: { readonly name: string; readonly since?: string };
+  /** The workloads of a deployment's earlier rollouts, newest first. A return to one of them is an undo. */
+  readonly earlier?: string[];
   /** The id of a hold that this record has inherited from an earlier operator, which recorded no `phase`. */
   readonly inheritedHold?: string;
   /** When the rollout's observation period began. */

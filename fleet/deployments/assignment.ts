@@ -20,7 +20,6 @@
  *
  * @module
  */
-import { rollsBack } from "../../contracts/containers/container_content.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import {
   type DeviceEntry,
@@ -40,8 +39,8 @@ import { isFailing, isSuspectUnstable, nextSuspect, suspectOf } from "./blame.ts
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
 import { isUnhealthy } from "./health.ts";
 import { predecessorRan } from "./predecessor.ts";
-import { goesBack, ranWell } from "./ran_well.ts";
-import { changedAtMs, entryState, hasAnswered, type Report, reportedVersion, valuesMayFix } from "./reports.ts";
+import { ranWell } from "./ran_well.ts";
+import { changedAtMs, hasAnswered, type Report, reportedVersion, valuesMayFix } from "./reports.ts";
 import {
   deploymentChange,
   isStableVersion,
@@ -50,6 +49,7 @@ import {
   type WorkloadView,
 } from "./staged_deployment.ts";
 import { type DeploymentStanding, standingOf } from "./standing.ts";
+import { undoesOverdueWait, undoesWait } from "./undone_wait.ts";
 import { awaitsHeldSecret, bringsUntriedValues, reportedUntriedValues, valuesFor, valuesWith } from "./values.ts";
 import { canWithdraw, isEntryUndelivered } from "./withdrawal.ts";
 
@@ -121,10 +121,13 @@ export function assignEntry(
   return { ...assignment, put: defined({ ...put, schema, logins }) };
 }
 
-function turnOf(deployment: StagedDeployment, { device }: WorkloadView, part: Part, target: Target | undefined): Turn {
+function turnOf(deployment: StagedDeployment, view: WorkloadView, part: Part, target: Target | undefined): Turn {
   const { spec } = deployment.resource;
   if (target === undefined || target.isOutsideWindow || spec.paused) return "closed";
-  const gate = gateOf(deployment.records[part], spec, device.metadata.name, target);
+  const [record, id] = [deployment.records[part], view.device.metadata.name];
+  const gate = part === "version" && undoesOverdueWait(deployment, view)
+    ? gateOf(record, {}, id, { ...target, prior: "ranWell" })
+    : gateOf(record, spec, id, target);
   return gate === "open" || gate === "undecided" ? gate : "closed";
 }
 
@@ -208,20 +211,12 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Assignme
   const hasVersion = entry !== undefined && entry.version === present.version && hasAnswered(entry, report);
   if (hasVersion && !isOnline) return undefined;
 
-  const put = withWorkload(deployment, view, endsMigration(deployment, view) ? { ...present, isUndo: true } : present);
+  const put = withWorkload(deployment, view, undoesWait(deployment, view) ? { ...present, isUndo: true } : present);
   if (bringsUntriedValues(deployment, view)) return workloadWithUntriedValues(deployment, view, put);
   const isSafe = isOnline || isStableVersion(deployment) || couldWithdraw(deployment, view, put);
   if (!isSafe) return undefined;
   if (reportedUntriedValues(deployment, view) !== undefined) return workloadKeepingUntriedValues(deployment, view, put);
   return { put, reliesOn: ["version", "open"] };
-}
-
-/** Whether the spec undoes a change for whose data migration the device may be waiting. */
-function endsMigration(deployment: StagedDeployment, view: WorkloadView): boolean {
-  const { entry, report } = view;
-  if (entry === undefined || entryState(entry, report) === "ready") return false;
-  const { podmanV0, rollBack } = entry.document;
-  return !rollsBack(podmanV0, rollBack) && goesBack(deployment, view, deploymentChange(deployment.resource).content);
 }
 
 /** Whether the spec's workload in `put` is new to the device, and not stable either. */

@@ -119,6 +119,7 @@ export const deploymentChange = memoize(({ metadata, spec, status }: FleetDeploy
   ownSubjects: (["version", "values"] as const).map((part) => subjectOf(resourceIdentity(metadata).uid, part)),
   identity: workloadIdentity(spec),
   content: workloadVersion(spec.podmanV0),
+  listsEarlier: true,
   settings: spec,
   defaultSoakFactor: DEFAULT_SOAK_FACTOR,
   // The status summarizes one rollout at a time. If `valueChange` is set, the summary is about an edited secret or

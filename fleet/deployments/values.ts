@@ -214,6 +214,7 @@ export function valuesChange(deployment: StagedDeployment, round: ValueRound): C
     title: `the ${valueChangeText(round.change)}`,
     identity: sha256Hex(`values ${round.id}`),
     content: `values.${round.since}`,
+    listsEarlier: false,
     summary: undefined,
     // New secrets and labels can reach the devices together with new containers, whose rollout then tests both. That
     // can leave the rollout of the secrets and labels with no device to update. It can still succeed, once the

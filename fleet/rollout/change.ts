@@ -35,6 +35,8 @@ export interface Change {
   readonly ownSubjects?: readonly string[];
   /** A digest of the version being rolled out and of `spec.revision`. A new identity starts a new rollout. */
   readonly identity: string;
+  /** Whether the rollout's record lists the contents of earlier rollouts. */
+  readonly listsEarlier?: boolean;
   /** Identifies the version being rolled out. It does not change when the rollout is retried. */
   readonly content: string;
   readonly settings: RolloutSettings;

@@ -5,7 +5,12 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import { ROLLOUT_SCHEMA, type RolloutRecord, type RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
+import {
+  EARLIER_CONTENTS_MAX,
+  ROLLOUT_SCHEMA,
+  type RolloutRecord,
+  type RolloutStatus,
+} from "../../contracts/rollouts/rollout_record.ts";
 import { analyze, judgedSinceMs, LOOK_BACK_MS } from "./analysis.ts";
 import { absentCanaries, canaryProblem, judgeCanaries } from "./canaries.ts";
 import { type Change, isRollback, judgedContent, type RolloutFacts, soakMsOf, type StartFacts } from "./change.ts";
@@ -47,7 +52,13 @@ export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts
     cohorts: [],
     attempted: [],
     content: judgedContent(change, sinceMs),
+    ...change.listsEarlier && earlier !== undefined && { earlier: earlierContents(earlier, isRetry) },
   };
+}
+
+function earlierContents({ content, earlier = [] }: RolloutRecord, isRetry: boolean): string[] {
+  if (isRetry || content === undefined) return earlier;
+  return [...new Set([content.name, ...earlier])].slice(0, EARLIER_CONTENTS_MAX);
 }
 
 export function nextRollout(stored: RolloutRecord, given: RolloutFacts): RolloutRecord {

@@ -24,6 +24,7 @@ import {
 } from "../deployments/staged_deployment.ts";
 import { contentName, goesBack, ranWell, type WorkloadDigests } from "../deployments/ran_well.ts";
 import { type DeploymentStanding, standingOf } from "../deployments/standing.ts";
+import { undoesOverdueWait } from "../deployments/undone_wait.ts";
 import { valuesFor, valuesWith } from "../deployments/values.ts";
 import { wasAbsentDuring } from "../liveness/absences.ts";
 import { cohortName, isCanary, SITE_LABEL, type Target } from "../rollout/target.ts";
@@ -89,15 +90,16 @@ function isFirstInstall({ entry, unknown }: WorkloadView): boolean {
 }
 
 /**
- * Whether the device should get a fix without waiting for its change window. It should in two cases:
+ * Whether the device should get a fix without waiting for its change window. It should in three cases:
  *
  * - It was broken by a change that has not yet proved stable.
+ * - It is overdue with the first health check of a change that has been undone.
  * - It could not even try to run its containers, as when an image is missing.
  *
  * Other failures of a stable version do not count. Otherwise one brief failure would let any change bypass the window.
  */
 function needsFix(deployment: StagedDeployment, view: WorkloadView): boolean {
-  return couldNotTry(view) || isBrokenByChange(deployment, view);
+  return couldNotTry(view) || isBrokenByChange(deployment, view) || undoesOverdueWait(deployment, view);
 }
 
 /** Whether the device failed before it could run its containers, as when an image or a secret is missing. */

@@ -6,6 +6,8 @@ import { TICK_S, World } from "./world.ts";
 
 const NAMES = Array.from({ length: 40 }, (_, index) => `till-${String(index).padStart(2, "0")}`);
 const volumes = [{ type: "named", source: "data", target: "/data" }];
+/** The world begins at midnight. */
+const CLOSED = { start: "12:00", end: "13:00", timeZone: "UTC" };
 const NEVER_HEALTHY = { symptom: "startsSlowly", afterS: Infinity } as const;
 
 async function apply(world: World, content: number, settings: object = {}): Promise<void> {
@@ -99,3 +101,34 @@ for (const [command, content] of [["undo web", 3], ["undo web --to 1", 1]] as co
     assertEquals(runningOf(world, content), NAMES.slice(0, 3));
   });
 }
+
+for (const [where, settings] of [["", {}], [", outside the window", { window: CLOSED }]] as const) {
+  Deno.test(`an undo to a version that was never stable ends the wait at once${where}`, async () => {
+    await using world = await fleetOf(3);
+    // The devices forget the second content once they have run two others.
+    for (const unstable of [2, 3, 4]) {
+      await apply(world, unstable, { soakSeconds: 3_600 });
+      await world.run(90);
+    }
+    world.flaws.set(5, NEVER_HEALTHY);
+    await apply(world, 5);
+    await world.run(180);
+    assertEquals(runningOf(world, 5), NAMES.slice(0, 3));
+    await apply(world, 5, settings);
+    await world.command(`label device ${NAMES[0]} canary=true`);
+    await world.command(`device hold ${NAMES[0]} --reason away`);
+    await world.command("deployment undo web --to 2 --yes");
+    await world.run(45);
+    assertEquals(runningOf(world, 2), NAMES.slice(1, 3));
+  });
+}
+
+Deno.test("a new version lets the wait go on", async () => {
+  await using world = await fleetOf(3);
+  world.flaws.set(2, NEVER_HEALTHY);
+  await apply(world, 2);
+  await world.run(180);
+  await apply(world, 3);
+  await world.run(180);
+  assertEquals(runningOf(world, 2), NAMES.slice(0, 3));
+});
