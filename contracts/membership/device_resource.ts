@@ -50,7 +50,8 @@ export const DEVICE_ID_LABEL = "device-id";
 
 /**
  * The annotation in which `fleetctl device replace` tells the operator what a device's predecessor ran. Its value has one
- * word for each deployment: `UID/GENERATION/VERSION`, or only the UID if the predecessor had not taken its entry.
+ * word for each deployment: `UID/GENERATION/VERSION`. If the predecessor had kept an earlier workload than its entry's, the
+ * word is `UID/GENERATION//IMAGES`, with the latest generation that it can have had and short digests of its images.
  */
 export const PREDECESSOR_ANNOTATION = "fleet.nationtech.io/predecessor-ran";
 

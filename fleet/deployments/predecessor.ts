@@ -7,12 +7,13 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
 import type { DesiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { type Device, PREDECESSOR_ANNOTATION } from "../../contracts/membership/device_resource.ts";
-import type { DeploymentOnDevice } from "../ports/fleet_access.ts";
+import { type DeploymentOnDevice, reportedValue } from "../ports/fleet_access.ts";
 import { latestLogins } from "../secrets/device_values.ts";
 import { downloadOf, workloadEntry } from "./entries.ts";
-import { foundReport, hasWorkload } from "./reports.ts";
+import { DOWNLOAD_ONLY, foundReport, hasWorkload } from "./reports.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 
 /** The schema of the first agents that know an entry without containers. Earlier ones would report it as a failure. */
@@ -22,10 +23,10 @@ const DOWNLOAD_ENTRY_SCHEMA = 7;
  * Builds the value of a successor's annotation. Undefined if there is nothing to record.
  *
  * @param found The entries and statuses of the predecessor
- * @param earlier The device whose annotation supplies the other deployments
+ * @param old The predecessor. Its own annotation supplies the other deployments
  */
-export function predecessorNote(found: readonly DeploymentOnDevice[], earlier: Device | null): string | undefined {
-  const words = new Map(wordsOf(earlier).map((word) => [word.split("/")[0], word]));
+export function predecessorNote(found: readonly DeploymentOnDevice[], old: Device): string | undefined {
+  const words = new Map(wordsOf(old).map((word) => [word.split("/")[0], word]));
   for (const one of found) {
     const { deploymentId, entry } = one;
     const report = foundReport(one);
@@ -37,13 +38,32 @@ export function predecessorNote(found: readonly DeploymentOnDevice[], earlier: D
     const isOfValues = entry !== undefined && (entry.suspect ?? (entry.round && "values")) === "values";
     const hasKeptEarlier = isReported && !isOfValues &&
       (report?.missed !== undefined || report?.serving === "previous" || report?.serving === "restored");
-    words.set(deploymentId, hasKeptEarlier ? deploymentId : `${deploymentId}/${generation}/${version}`);
+    const ran = hasKeptEarlier ? [generation - 1, "", imagesInService(one).join()] : [generation, version];
+    words.set(deploymentId, [deploymentId, ...ran].join("/"));
   }
   return [...words.values()].join(" ") || undefined;
 }
 
-function wordsOf(device: Device | null): string[] {
-  return device?.metadata.annotations?.[PREDECESSOR_ANNOTATION]?.split(" ") ?? [];
+/** A status names only the version that the device was told to run, so its images stand for the one that it kept. */
+function imagesInService({ status }: DeploymentOnDevice): string[] {
+  const containers = reportedValue(status)?.containers ?? [];
+  return containers.flatMap(({ image, imageId }) => image && imageId ? imageDigest(image) : []);
+}
+
+function imageDigest(image: string): string {
+  return sha256Hex(image).slice(0, 8);
+}
+
+/** Whether one stable workload has all these images. */
+function areStableImages({ stable }: StagedDeployment, digests: string): boolean {
+  const wanted = new Set(digests.split(",").filter(Boolean));
+  return stable.some(({ podmanV0 }) =>
+    wanted.isSubsetOf(new Set(podmanV0?.containers.map(({ image }) => imageDigest(image))))
+  );
+}
+
+function wordsOf(device: Device): string[] {
+  return device.metadata.annotations?.[PREDECESSOR_ANNOTATION]?.split(" ") ?? [];
 }
 
 /**
@@ -62,12 +82,13 @@ export function predecessorRan(
   const { content, uid } = deploymentChange(deployment.resource);
   const word = wordsOf(device).find((word) => word.startsWith(uid));
   if (word === undefined) return undefined;
-  const [, number, version] = word.split("/");
+  const [, number, version, images] = word.split("/");
   const generation = Number(number) || 0;
   if (entry !== undefined && (entry.version === version || entry.generation >= generation)) return undefined;
   if (version === content) return "present";
   const [stable] = deployment.stable;
-  const isCovered = stable === undefined || isStableVersion(deployment) || version === stable.digest;
+  const isCovered = stable === undefined || isStableVersion(deployment) || version === stable.digest ||
+    images !== undefined && areStableImages(deployment, images);
   return isCovered || generation < stable.generation ? "stable" : "between";
 }
 
@@ -83,9 +104,11 @@ export function canDownloadAhead(device: Device | null): boolean {
  */
 export function downloadAhead(deployment: StagedDeployment, view: WorkloadView): DesiredDeployment | undefined {
   const ran = predecessorRan(deployment, view);
-  if (ran === undefined || !canDownloadAhead(view.device)) return undefined;
+  // A device that has lost its entry in a restore keeps its report, which alone shows what it runs.
+  if (ran === undefined || !canDownloadAhead(view.device) || view.report?.generation !== undefined) return undefined;
   const { resource, stable: [stable], workloadGeneration } = deployment;
   const podmanV0 = ran === "stable" && !isStableVersion(deployment) && stable?.podmanV0 || resource.spec.podmanV0;
   const logins = view.source && latestLogins(podmanV0, view.source);
-  return defined({ ...workloadEntry(resource, { podmanV0 }, workloadGeneration), next: downloadOf(podmanV0), logins });
+  const entry = workloadEntry(resource, { podmanV0 }, workloadGeneration);
+  return defined({ ...entry, version: DOWNLOAD_ONLY, next: downloadOf(podmanV0), logins });
 }

@@ -56,7 +56,12 @@ export interface Report extends
   readonly receivedAtMs: number;
 }
 
+/** The `version` of an entry that only orders a download. */
+export const DOWNLOAD_ONLY = "download-only";
+
 export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report {
+  // An agent that has gone back to 0.5.0 reports such an entry as a failure, for which it would get a fix at once.
+  if (status.version === DOWNLOAD_ONLY) return { phase: "pending", receivedAtMs };
   const { download, error, generation, missed, phase, reason, revision: specRevision, since, values, version } = status;
   const spell = Math.max(0, Date.parse(since));
   const failedForMs = phase === "failed" ? Math.max(0, Date.parse(status.updatedAt) - spell) : undefined;

@@ -2,7 +2,15 @@ import { assertEquals } from "@std/assert";
 import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { instantAt } from "../../contracts/core/formats.ts";
-import { changedAtMs, entryState, failingSinceMs, type Report, reportedVersion, reportOf } from "./reports.ts";
+import {
+  changedAtMs,
+  DOWNLOAD_ONLY,
+  entryState,
+  failingSinceMs,
+  type Report,
+  reportedVersion,
+  reportOf,
+} from "./reports.ts";
 
 function report(changes: Partial<Report> = {}): Report {
   return { generation: 2, phase: "ready", receivedAtMs: 1_000, ...changes };
@@ -54,4 +62,14 @@ Deno.test("the version of an older agent's report is that of the entry with its 
   const versions = [1, 2, 3].map((generation) => reportedVersion(report({ generation }), known));
   assertEquals(versions, [undefined, "a", "a"]);
   assertEquals(reportedVersion(report({ version: "b" }), known), "b");
+});
+
+Deno.test("the refusal of an entry that only orders a download is no failure, and names no workload", () => {
+  const status = {
+    phase: "failed",
+    reason: "UnknownWorkload",
+    generation: 2,
+    version: DOWNLOAD_ONLY,
+  } as DeploymentStatus;
+  assertEquals(reportOf(status, 1_000), { phase: "pending", receivedAtMs: 1_000 });
 });

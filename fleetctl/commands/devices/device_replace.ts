@@ -139,9 +139,9 @@ async function configureSuccessor(old: Device, to: string, context: CommandConte
 
 /** Reads which versions the old device runs, for its successor's annotation. */
 async function whatItRan(old: Device, successor: Device | null, { fleet }: CommandContext) {
-  const { found } = await fleet.deployments({ deviceId: old.metadata.name });
   // When the command is repeated, the old device has lost its entries, and only the first note knows them.
-  return predecessorNote(found, old.spec.retired?.replacedBy === undefined ? old : successor);
+  const first = old.spec.retired?.replacedBy && successor?.metadata.annotations?.[PREDECESSOR_ANNOTATION];
+  return first || predecessorNote((await fleet.deployments({ deviceId: old.metadata.name })).found, old);
 }
 
 /**

@@ -82,6 +82,20 @@ Deno.test("a successor skips the stable version if its predecessor ran a later o
   assertEquals(shop.started, [3]);
 });
 
+for (const [kept, soakSeconds, started] of [["a stable", 0, [2]], ["an unstable", 3_600, []]] as const) {
+  Deno.test(`a successor starts nothing older than ${kept} version that its predecessor kept after a failure`, async () => {
+    await using shop = await Shop.open();
+    await shop.apply({ ...specOf("deployment", 2), soakSeconds });
+    shop.world.flaws.set(3, { symptom: "neverStarts", afterS: 0 });
+    await shop.apply(specOf("deployment", 3));
+    await shop.apply({ paused: true });
+    await shop.replace("canary");
+    assertEquals(shop.started, [...started]);
+    await shop.apply({ ...specOf("deployment", 4), paused: false });
+    assertEquals(shop.started, [...started, 4]);
+  });
+}
+
 Deno.test("a successor that already runs the stable version catches up with its predecessor at once", async () => {
   await using shop = await Shop.open();
   await shop.apply({ ...specOf("deployment", 2), soakSeconds: 3_600 });
@@ -118,4 +132,16 @@ Deno.test("a successor on hold downloads its images while the old device serves,
   await world.command("device unhold spare");
   await world.run(20);
   assertEquals(shop.started, [1]);
+});
+
+Deno.test("a former successor that is on hold after a restore keeps the report of what it runs", async () => {
+  await using shop = await Shop.open({ schema: 7 });
+  const { world } = shop;
+  await world.command("device replace canary spare --yes");
+  await world.run(90);
+  await world.command("device hold spare --reason repair");
+  await world.restore(world.backUp());
+  await world.startOperator();
+  await world.run(300);
+  assertEquals(world.machines.get("spare")?.workload.statusOf("deployment")?.phase, "ready");
 });
