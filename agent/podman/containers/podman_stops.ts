@@ -93,6 +93,7 @@ export class PodmanStops {
     const ended = request.adopt(new AbortController(), (controller) => controller.abort());
     const signal = watch.signal === undefined ? ended.signal : AbortSignal.any([watch.signal, ended.signal]);
     const isDiskFull = await wouldLend();
+    const askedMs = clock.monotonicMs();
     const { answer, endsMs }: Begun = isAdopted
       ? { endsMs: clock.monotonicMs() + Math.min(watch.leftMs ?? Infinity, found.timeoutS * 1_000) }
       : await this.#begin(found, isDiskFull, signal);
@@ -103,7 +104,8 @@ export class PodmanStops {
     const answered = answer && await Promise.race([answer, overdue]);
     const status = answered !== undefined && "status" in answered ? answered.status : undefined;
     const hasEnded = status !== undefined || await this.#awaitExit(found, endsMs + KILL_GRACE_MS, signal);
-    const earlyMs = endsMs - clock.monotonicMs();
+    // A busy device can show the state `stopping` seconds after Podman's timer has begun, so `endsMs` may be too late.
+    const earlyMs = Math.min(endsMs, askedMs + found.timeoutS * 1_000) - clock.monotonicMs();
     // Unlike `stop`, `kill` does not wait in Podman's queue. Podman refuses it if the container has just exited.
     if (!hasEnded) {
       await api.ask({ what: `kill ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/kill` });

@@ -11,7 +11,7 @@ const GONE = 5_000_000;
 const noSpace = () => new DiskFullError("Cannot stop: no space left on device");
 
 /** A Podman on one processor, whose graceful stops stay open until the test answers them. */
-function podmanWith({ Status = "running", Pid = GONE, StopTimeout = 2, isDiskFull = true } = {}) {
+function podmanWith({ Status = "running", Pid = GONE, StopTimeout = 2, isDiskFull = true, ExitCode = 0 } = {}) {
   const states = new Map<string, string>();
   const requests: (PromiseWithResolvers<PodmanAnswer> & { id: string; timeout: string | undefined })[] = [];
   const seen = { loans: 0, killedMs: [] as number[] };
@@ -25,7 +25,7 @@ function podmanWith({ Status = "running", Pid = GONE, StopTimeout = 2, isDiskFul
   const api = {
     ask(request: PodmanRequest) {
       if (request.path.endsWith("/kill")) return kill(request);
-      const State = { Status: states.get(idOf(request)) ?? Status, Pid, ExitCode: 0 };
+      const State = { Status: states.get(idOf(request)) ?? Status, Pid, ExitCode };
       const found = { State, Config: { StopTimeout }, RestartCount: 0, HostConfig: { RestartPolicy: { Name: "" } } };
       return Promise.resolve({ status: 200, body: JSON.stringify(found) });
     },
@@ -96,6 +96,20 @@ Deno.test("a stop's time runs from the signal, and ends with a kill although Pod
   reject(engineError("E_ENGINE_UNREACHABLE", "Cannot stop a: the connection broke"));
   assertEquals(await clock.advanceUntil(ended, 600_000), "killed");
   assertAlmostEquals(seen.killedMs[0] ?? 0, 111_000, 100);
+});
+
+Deno.test("Podman's kill counts as one although a busy device shows the stop's beginning late", async () => {
+  for (const [exitMs, outcome] of [[10_000, "killed"], [8_000, "stopped"]] as const) {
+    const { clock, request, states, stops } = podmanWith({ StopTimeout: 10, isDiskFull: false, ExitCode: 137 });
+    const ended = stops.stop("a", {});
+    const { resolve } = await request(0);
+    await clock.advance(3_000);
+    states.set("a", "stopping");
+    await clock.advance(exitMs - 3_000);
+    states.set("a", "exited");
+    resolve({ status: 204, body: "" });
+    assertEquals(await ended, outcome);
+  }
 });
 
 Deno.test("Podman gets three stops at a time for each processor, so that it queues none", async () => {
