@@ -48,6 +48,8 @@ export interface ChangeOptions extends StartupCheckOptions {
    * because they can take hours.
    */
   readonly isTooLate?: () => boolean;
+  /** Whether the deployment has been removed from the device. */
+  readonly isLeaving?: () => boolean;
   /**
    * Records that the switch from the old containers to the new ones begins.
    *
@@ -146,12 +148,13 @@ async function switchWorkload(
         },
       };
   }
+  await (outcome.kind === "done" ? options.commit() : options.abandon(outcome));
+  // The upkeep removes a deployment as a whole, so that the untouched dependants of a new container stop before it.
+  if (options.isLeaving?.()) return outcome;
   if (outcome.kind === "done") {
-    await options.commit();
     await settle(change, options);
     return outcome;
   }
-  await options.abandon(outcome);
   const ids = new Set(created.values());
   const successors = ids.size === 0 ? [] : (await listOwn(options)).filter(({ id }) => ids.has(id));
   // Failures are ignored, because `settle` stops whatever still runs.

@@ -173,7 +173,8 @@ async function applyChanges(plan: PassPlan, touched: ReadonlySet<string>, option
       continue;
     }
     const isTooLate = () => changes.isTooLate(change, plan.desired);
-    const applied = await changes.apply(change, { ...options, isTooLate });
+    const isLeaving = () => isRemoved(options.desiredState(), change.deploymentId);
+    const applied = await changes.apply(change, { ...options, isLeaving, isTooLate });
     // Null means that the change continues in the background. It wakes the workload loop when it ends.
     if (applied === null) continue;
     onApplied(applied);

@@ -184,6 +184,30 @@ storyTest("a failed change stops its new containers in order too", async (world)
   assertEquals(world.engine.signalled, IN_ORDER.map((name) => `${name}_next`));
 }, stack("1"));
 
+storyTest("a restart takes no dependency away from a container that a rollback is stopping", async (world) => {
+  await world.clock.advance(WATCH_MS + 60_000);
+  desire(world, [...stack("1").slice(0, 2), ...stack("2").slice(2)]);
+  await untilRunning(world, ["api 2", "db 1", "proxy 1"]);
+  delayStops(world, { api: 100 });
+  world.engine.signalled.length = 0;
+  world.engine.restart(idOf(world, "api_next"));
+  await world.clock.advance(30_000);
+  const { problem } = await world.clock.advanceUntil(restart(world), 60_000);
+  assertEquals(world.engine.signalled, ["web-1.api_next"]);
+  assertEquals(problem?.message, "web-1 is still stopping; try again afterwards");
+  await untilRunning(world, OLD_RUNS, 100_000);
+}, stack("1"));
+
+storyTest("a removal during a startup check stops the new containers after the untouched dependants", async (world) => {
+  desire(world, [...stack("2").slice(0, 1), ...stack("1").slice(1)]);
+  await untilRunning(world, ["api 1", "db 2", "proxy 1"]);
+  delayStops(world, { api: 100 });
+  world.engine.signalled.length = 0;
+  world.desire([]);
+  await untilRunning(world, [], 120_000);
+  assertEquals(world.engine.signalled, ["web-1.api", "web-1.proxy", "web-1.db_next"]);
+}, stack("1"));
+
 for (const occasion of ["a change", "a removal"]) {
   storyTest(`an undo during the long stop of ${occasion} spares the containers that had no signal`, async (world) => {
     delayStops(world, { api: 200 });

@@ -31,7 +31,7 @@ import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
 
 interface RequestedRestartsOptions extends ListingOptions {
   readonly announceStop: AnnounceStop;
-  readonly changes: Pick<DeploymentChanges, "records">;
+  readonly changes: Pick<DeploymentChanges, "records" | "trials">;
   readonly clock: Clock;
   readonly downtimes: Pick<PlannedDowntimes, "excuses">;
   readonly log: Logger;
@@ -115,10 +115,13 @@ export class RequestedRestarts {
   }
 
   #switchRefusal({ deployment }: RestartTarget): RestartAnswer | undefined {
-    const { changes: { records }, suspended } = this.#options;
-    const isStopping = suspended.deploymentIds.values().some((id) => records.get(id)?.name === deployment);
-    if (isStopping) return refusal("Busy", `${deployment} is still stopping; try again afterwards`);
-    return switchRefusal(deployment, records.values());
+    const { changes: { records, trials }, suspended } = this.#options;
+    // A change that is being undone has left the record, but its containers may still need those that it did not touch.
+    const isStopping = [...suspended.deploymentIds, ...trials.keys()].some((id) =>
+      records.get(id)?.name === deployment
+    );
+    return switchRefusal(deployment, records.values()) ??
+      (isStopping ? refusal("Busy", `${deployment} is still stopping; try again afterwards`) : undefined);
   }
 
   /** Waits a while after a restart, and adds an `Exited` problem to the answer if a container has not stayed up. */
