@@ -2,6 +2,7 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
+import { alarmKey } from "../../fleet/ports/alarms.ts";
 import { releaseTarget } from "../../fleet/releases/desired_release.ts";
 import { releaseChange } from "../../fleet/releases/staged_release.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
@@ -137,6 +138,16 @@ Deno.test("apply says why nothing will start", async () => {
   const artifacts = release({ name: "r" }).spec.artifacts.map((one) => ({ ...one, arch: "aarch64" }));
   assertStringIncludes(await said({ version: "2.0.0", artifacts }), "no target can upgrade (12 NoArtifact)");
   assertEquals(await said({ version: "2.0.0" }), "");
+});
+
+Deno.test("apply draws no conclusion from a backup's statuses during a restore's hold", async () => {
+  const fleet = await heldFleet();
+  await fleet.reportAt(BUCKETS.deviceHeartbeat, alarmKey("hold"), { hold: "restored" }, 0);
+  const artifacts = release({ name: "r" }).spec.artifacts.map((one) => ({ ...one, arch: "aarch64" as const }));
+  assertEquals(
+    (await apply(fleet, "", release({ name: "r", version: "2.0.0", artifacts }))).err,
+    "fleetctl: agentrelease/r: NATS was restored, so nothing starts before 'fleetctl nats resume'\n",
+  );
 });
 
 Deno.test("a version that devices have failed on before names the retry that makes them try again", async () => {

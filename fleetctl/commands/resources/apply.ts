@@ -291,6 +291,12 @@ async function checkRollouts({ inputs }: ApplyRequest, context: CommandContext):
     if (waitingFor) delays.set(qualifiedName(kind, name), `it waits for ${waitingText(waitingFor)}`);
   }
   for (const [name, why] of whyNothingStarts(impact)) delays.set(name, `nothing will start: ${why}`);
+  // The prediction rests on the devices' statuses, which are the backup's until someone resumes.
+  if (delays.size > 0 && await context.fleet.isRestoreHeld()) {
+    for (const name of delays.keys()) {
+      delays.set(name, "NATS was restored, so nothing starts before 'fleetctl nats resume'");
+    }
+  }
   return delays;
 }
 
