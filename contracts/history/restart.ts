@@ -80,8 +80,9 @@ export const restartRecord = object({
   author: changeAuthor,
   /**
    * How the restart ended. The record is written before the request is sent, and stays `Unanswered` if no answer comes.
+   * `Begun` means that the device has answered during a long stop, so that the end is unknown.
    */
-  outcome: oneOfOr(["Unanswered", "Restarted", "Refused", "Failed"], "Unanswered"),
+  outcome: oneOfOr(["Unanswered", "Begun", "Restarted", "Refused", "Failed"], "Unanswered"),
   message: optional(detail),
 });
 export type RestartRecord = Decoded<typeof restartRecord>;

@@ -10,7 +10,13 @@ import { instantWithAge, withDetail } from "../display/format.ts";
 /** The maximum number of restarts, or of other entries, that `fleetctl describe` lists. Its JSON output has them all. */
 export const LISTED_MAX = 10;
 
-const OUTCOME_TONES = { Restarted: "good", Refused: "faint", Unanswered: "busy", Failed: "bad" } as const;
+const OUTCOME_TONES = {
+  Restarted: "good",
+  Refused: "faint",
+  Unanswered: "busy",
+  Begun: "faint",
+  Failed: "bad",
+} as const;
 
 /** Names what was restarted, such as `web` or `web/app`. */
 export function restartTargetText({ container, deployment }: RestartTarget): string {

@@ -87,7 +87,7 @@ export async function requestRestart(
     throw requests.error("E_DEVICE_OFFLINE", message);
   }
   const { problem, restarted, stopSecondsLeft, waiting } = decodeBytes(restartAnswer, bytes, RESTART_ANSWER_MAX_BYTES);
-  if (problem === undefined) await record("Restarted");
+  if (problem === undefined) await record(stopSecondsLeft === undefined ? "Restarted" : "Begun");
   else await record(PROBLEM_CODES[problem.reason] === "E_RESTART" ? "Failed" : "Refused", problem.message);
   if (stopSecondsLeft !== undefined) {
     const left = `which may take another ${stopSecondsLeft} s`;

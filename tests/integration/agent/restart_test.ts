@@ -100,5 +100,7 @@ Deno.test("fleetctl restart", async (t) => {
       await succeeds(`${command} d web`),
       "web on d is still stopping, which may take another 565 s, and then starts again: fleetctl describe device d\n",
     );
+    const { found } = await readRestarts(admin, { deviceId: "d" });
+    assertEquals(found.filter(({ outcome }) => outcome === "Begun").length, 1);
   });
 });
