@@ -267,6 +267,8 @@ export const CONTAINER_USER_MAX_CHARS = 65;
 export const CONTAINER_STOP_MAX_S = 600;
 /** Longest stop timeout that does not make a long stop, in s. Agents up to entry schema 6 accept no longer one. */
 export const CONTAINER_STOP_SHORT_S = 30;
+/** How long the kill of a container at its stop timeout is reported, in ms, unless the container then stops in time. */
+export const CONTAINER_KILL_SHOWN_MS = 7 * 86_400_000;
 /** Default stop timeout of a container, in s, as in Podman. */
 export const CONTAINER_STOP_DEFAULT_S = 10;
 /** Smallest memory limit of a container, in MiB: the runtime itself does not start with less. */

@@ -127,6 +127,21 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
       lastAt: described("When that target saved it.", instant),
     })),
   ),
+  kills: described(
+    "The containers that were lately killed at a stop timeout which has not been raised since.",
+    optional(object({
+      devices: described("Targets that killed a container in the week up to 'lastAt'.", integer(0)),
+      lastDevice: described("The target of the latest kill.", deviceId),
+      lastAt: described("When that kill was.", instant),
+    })),
+  ),
+  cutAtShutdown: described(
+    "The targets whose updater is too old to give a container its stop timeout at a shutdown.",
+    optional(object({
+      devices: described("How many they are.", integer(0)),
+      firstDevice: described("The first of them by name.", deviceId),
+    })),
+  ),
   outageSince: described("Since when enough targets have been unhealthy to count as an outage.", optional(instant)),
   lastOutage: described("Its last outage, without any current downtime.", optional(lastOutage)),
   hasRun: described(
@@ -178,6 +193,8 @@ export type FleetDeploymentStatus = {
   readonly unhealthy?: number;
   readonly failedReruns?: number;
   readonly savedEdits?: { readonly devices: number; readonly lastDevice: string; readonly lastAt: string };
+  readonly kills?: { readonly devices: number; readonly lastDevice: string; readonly lastAt: string };
+  readonly cutAtShutdown?: { readonly devices: number; readonly firstDevice: string };
   readonly outageSince?: string;
   readonly lastOutage?: LastOutage;
   readonly hasRun?: boolean;

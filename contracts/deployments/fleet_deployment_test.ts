@@ -121,6 +121,8 @@ pure("FleetDeployment validates every field", () => {
     changedImages: ["registry.example/app:2"],
     valueChange: { type: "secret", name: "key", group: "edge", device: "device-1", action: "removed" },
     failedReruns: 1,
+    kills: { devices: 1, lastDevice: "d1", lastAt: "2026-06-01T00:00:00.000Z" },
+    cutAtShutdown: { devices: 1, firstDevice: "d1" },
     savedEdits: { devices: 1, lastDevice: "d1", lastAt: "2026-06-01T00:00:00.000Z" },
     secretProblems: [{ reason: "NotSet", secret: "key", devices: 1 }],
     placement: { allowedGroups: ["edge"], matchLabels: { site: "lab" }, generation: 2 },

@@ -5,13 +5,16 @@
  */
 import type { WindowStatus } from "../../contracts/deployments/change_window.ts";
 import { defined } from "../../contracts/core/defined.ts";
+import { CONTAINER_KILL_SHOWN_MS } from "../../contracts/core/limits.ts";
+import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { isStable, type RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { SECRET_PROBLEMS_MAX, type SecretProblem } from "../../contracts/rollouts/value_change.ts";
 import type { RolloutCount } from "../rollout/rollout_history.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { type Outcome, Tally } from "../rollout/tally.ts";
 import { hasFailedByChange, isPresent } from "../rollout/target.ts";
-import { type SavedEditsSummary, summarizeSavedEdits } from "./new_saved_edits.ts";
+import { summarizeSavedEdits } from "./new_saved_edits.ts";
+import { type RecentEvents, summarizeEvents } from "./recent_events.ts";
 import type { DeploymentTargetState } from "./reports.ts";
 import type { Part, StagedDeployment } from "./staged_deployment.ts";
 import type { DeploymentStanding } from "./standing.ts";
@@ -33,7 +36,9 @@ export interface DeploymentSurvey {
   readonly unhealthy: number;
   /** The number of targets on which a previous job has failed to run again. Absent if there are none. */
   readonly failedReruns?: number;
-  readonly savedEdits?: SavedEditsSummary;
+  readonly savedEdits?: RecentEvents;
+  readonly kills?: RecentEvents;
+  readonly cutAtShutdown?: FleetDeploymentStatus["cutAtShutdown"];
   readonly secretProblems?: SecretProblem[];
   readonly window?: WindowStatus | undefined;
   /** Whether any online target device is in the middle of installing a change. */
@@ -62,10 +67,18 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
     unhealthy: count(({ isUnhealthy, version }) => isUnhealthy && version?.isOnline),
     failedReruns: failedReruns > 0 ? failedReruns : undefined,
     savedEdits: summarizeSavedEdits(standings),
+    kills: summarizeEvents(standings, ({ killedAtMs }) => killedAtMs, CONTAINER_KILL_SHOWN_MS),
+    cutAtShutdown: countCutAtShutdown(standings),
     secretProblems: secretProblems.length > 0 ? secretProblems : undefined,
     isUnderWay: all.some(({ version }) => version?.slot === "uses"),
     isRemoving: all.some(({ isLeaving }) => isLeaving),
   });
+}
+
+function countCutAtShutdown(standings: ReadonlyMap<string, DeploymentStanding>): DeploymentSurvey["cutAtShutdown"] {
+  const names: string[] = [];
+  for (const [name, { isCutAtShutdown }] of standings) if (isCutAtShutdown) names.push(name);
+  return names.length === 0 ? undefined : { devices: names.length, firstDevice: names.reduce((a, b) => a < b ? a : b) };
 }
 
 function tallyOf(standings: ReadonlyMap<string, DeploymentStanding>): RolloutCount["tally"] {

@@ -7,6 +7,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceEntry, EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { DeploymentOnDevice } from "../ports/fleet_access.ts";
+import { type Kill, reportedKills } from "./cut_stops.ts";
 import { editSavedAtMs } from "./new_saved_edits.ts";
 import { isRolledBack } from "./rolled_back.ts";
 import type { Outcome } from "../rollout/tally.ts";
@@ -43,6 +44,7 @@ export interface Report extends
   readonly hasFailedRerun?: true;
   /** When the device last saved a local edit, by the broker's clock. Absent if that was long before its report. */
   readonly editSavedAtMs?: number;
+  readonly kills?: readonly Kill[];
   /** When the deployment entered the reported `phase`, by the device's clock. */
   readonly spell?: number;
   /** When a container last had an exit that is no failure, by the device's clock. */
@@ -81,6 +83,7 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
     overdue: status.overdue,
     restartedAfterRollback: status.restartedAfterRollback,
     editSavedAtMs: editSavedAtMs(status, receivedAtMs),
+    kills: reportedKills(status, receivedAtMs),
     serving: status.serving,
     healthy: status.healthy,
     isStarting: isStarting(status) || undefined,

@@ -28,6 +28,7 @@ import { cohortName, isPresent, type Target } from "../rollout/target.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { type DeviceSecretProblem, secretProblemsOf, type ValueSource } from "../secrets/device_values.ts";
 import { suspectOf } from "./blame.ts";
+import { cutAtShutdown, lastUncuredKillMs } from "./cut_stops.ts";
 import { workloadEntry } from "./entries.ts";
 import { isDownOn, isUnhealthy } from "./health.ts";
 import { areValuesHeld } from "./migration.ts";
@@ -57,6 +58,10 @@ export interface DeploymentStanding {
   readonly hasFailedRerun?: true;
   /** When the device last saved a local edit, by the broker's clock. Absent if that was long before its report. */
   readonly editSavedAtMs?: number;
+  /** When the device last killed a container whose stop timeout has not been raised since, by the broker's clock. */
+  readonly killedAtMs?: number;
+  /** Set if the device's shutdown would cut a container's stop short. */
+  readonly isCutAtShutdown?: true;
   /** The device's progress in the rollout of the workload. Undefined if the deployment no longer targets the device. */
   readonly version?: Target | undefined;
   /** Set if the deployment no longer targets the device, and is about to be removed from it. */
@@ -84,6 +89,7 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
     isUnhealthy: isDownOn(device.status, entry, report),
     version,
     secretProblems: source && secretProblemsOf(resource.spec.podmanV0, source, entry?.document),
+    ...cutAtShutdown(resource.spec.podmanV0, device.status).length > 0 && { isCutAtShutdown: true as const },
   };
   if (source === undefined) return standing;
   if (entry === undefined) return { ...standing, ...roundWithoutEntry(deployment, { ...view, source }, version) };
@@ -208,6 +214,10 @@ export function workloadStanding(
 ): DeploymentStanding {
   const isWaiting = entry?.identity !== deploymentChange(deployment).identity;
   const outcome = isWaiting ? undefined : deploymentOutcome(entry, report);
-  const reported = defined({ hasFailedRerun: report?.hasFailedRerun, editSavedAtMs: report?.editSavedAtMs });
+  const reported = defined({
+    hasFailedRerun: report?.hasFailedRerun,
+    editSavedAtMs: report?.editSavedAtMs,
+    killedAtMs: report?.kills && lastUncuredKillMs(deployment.spec.podmanV0, report.kills),
+  });
   return { isWaiting, outcome, isUnhealthy: isUnhealthy(entry, report), ...reported };
 }

@@ -78,6 +78,8 @@ export const FINDING_CODES = [
   "SecretProblem",
   "RerunFailed",
   "EditsSaved",
+  "ContainerKilled",
+  "ShutdownCutsStops",
   "ImagesDiffer",
   "DevicesIneligible",
   "Conflict",

@@ -33,6 +33,7 @@ import { rolloutFindings } from "./rollout_findings.ts";
 import { soakingAheadMs } from "./soaks_ahead.ts";
 import type { DevicesByState } from "./state_counts.ts";
 import { savedEditFindings } from "./saved_edit_findings.ts";
+import { stopFindings } from "./stop_findings.ts";
 import { taskFindings } from "./task_findings.ts";
 
 /**
@@ -132,7 +133,7 @@ function allFindings(view: FleetView, nowMs: number): Finding[] {
   // Run `resourceFindings` and `deviceFindings` last, as a catch-all. They report each resource or device that is not
   // known to be healthy and has no finding yet.
   for (const find of [resourceFindings, deviceFindings]) findings.push(...find(view, nowMs, findings));
-  return [...findings, ...savedEditFindings(view, nowMs), ...view.imageFindings];
+  return [...findings, ...savedEditFindings(view, nowMs), ...stopFindings(view, nowMs), ...view.imageFindings];
 }
 
 /**

@@ -53,6 +53,8 @@ export function nextDeploymentStatus(
     unhealthy: unhealthy + failed > 0 ? unhealthy : undefined,
     failedReruns: facts.failedReruns,
     savedEdits: facts.savedEdits,
+    kills: facts.kills,
+    cutAtShutdown: facts.cutAtShutdown,
     outageSince: isOut ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined,
     lastOutage: nextLastOutage(previous ?? {}, isOut, nowMs),
     hasRun: hasRun || undefined,

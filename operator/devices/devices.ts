@@ -13,6 +13,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { errorText } from "../../contracts/core/errors.ts";
 import { bounded, deviceId } from "../../contracts/core/formats.ts";
+import { cutsLongStops } from "../../fleet/deployments/cut_stops.ts";
 import { deviceFault } from "../../fleet/deployments/health.ts";
 import { steppedAtMs } from "../../fleet/liveness/clock_step.ts";
 import {
@@ -425,6 +426,7 @@ export class Devices implements DeviceAccess {
     for (const name of recounted) releases.enqueue(name);
     const isAltered = arch !== device.status?.arch || !sameJson(workloads, device.status?.workloads) ||
       inventory?.timeZone !== device.status?.inventory?.timeZone ||
+      cutsLongStops(before) !== cutsLongStops(device.status) ||
       !sameJson(deviceFault(before), deviceFault(device.status));
     if (change === "spec" || holdBefore?.until !== device.status?.localHold?.until) onPlacement(device.metadata.name);
     else if (liveness !== device.status?.liveness || isAltered) onPresence?.(device.metadata.name);

@@ -12,6 +12,7 @@ import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../../fleet/devices/health/health.ts";
 import { UNPATCHED_DAYS } from "../../fleet/devices/listing/patching.ts";
+import { recentKills } from "../../fleet/deployments/cut_stops.ts";
 import { newSavedEdits } from "../../fleet/deployments/new_saved_edits.ts";
 import { windowAdvice } from "../../fleet/display/window_text.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
@@ -264,6 +265,8 @@ function healthGauges({ deployments, fleet, nowMs, schedules, tasks, unreadable 
     if (status?.secretProblems !== undefined) unhealthy.push([[subjectOf(resource), "SecretProblem"], 1]);
     if (status?.failedReruns !== undefined) unhealthy.push([[subjectOf(resource), "RerunFailed"], 1]);
     if (newSavedEdits(status, nowMs) !== undefined) unhealthy.push([[subjectOf(resource), "EditsSaved"], 1]);
+    if (recentKills(status, nowMs) !== undefined) unhealthy.push([[subjectOf(resource), "ContainerKilled"], 1]);
+    if (status?.cutAtShutdown !== undefined) unhealthy.push([[subjectOf(resource), "ShutdownCutsStops"], 1]);
     if (windowAdvice(status?.window).length > 0) unhealthy.push([[subjectOf(resource), "WindowProblem"], 1]);
   }
   const withProblem = (finding: DeviceProblemCode) =>

@@ -58,13 +58,24 @@ Deno.test("a deployment's problems with secrets and with its window each have a 
       pending: 1,
       conditions: [],
       failedReruns: 1,
+      kills: { devices: 1, lastDevice: "d1", lastAt: new Date(FLEET_NOW_MS).toISOString() },
+      cutAtShutdown: { devices: 1, firstDevice: "d1" },
       savedEdits: { devices: 1, lastDevice: "d1", lastAt: new Date(FLEET_NOW_MS).toISOString() },
       secretProblems: [{ reason: "NotSet", secret: "key", devices: 1 }],
       window: { waiting: 1, downloaded: 0, openings: [], absent: { devices: 1, names: ["d1"] } },
     },
   });
   const samples = await samplesFor(await MemoryFleet.open(), deployments);
-  for (const finding of ["EditsSaved", "RerunFailed", "SecretProblem", "WindowProblem"]) {
+  for (
+    const finding of [
+      "ContainerKilled",
+      "EditsSaved",
+      "RerunFailed",
+      "SecretProblem",
+      "ShutdownCutsStops",
+      "WindowProblem",
+    ]
+  ) {
     assertEquals(samples.get(`unhealthy_resource{resource="deployment/web",finding="${finding}"}`), 1);
   }
 });

@@ -6,7 +6,11 @@
  */
 import { defined } from "../../../contracts/core/defined.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
-import { CONTAINER_STOP_SHORT_S, DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
+import {
+  CONTAINER_KILL_SHOWN_MS,
+  CONTAINER_STOP_SHORT_S,
+  DEVICE_CONTAINERS_MAX,
+} from "../../../contracts/core/limits.ts";
 import { onAbort } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
@@ -24,8 +28,6 @@ const EXIT_WAIT_MS = (CONTAINER_STOP_SHORT_S + 2) * 1_000;
  * work. Nor does an exiting agent, if the container has a long timeout.
  */
 const QUICK_STOP_MS = 5_000;
-/** How long a kill is reported, in ms, unless the container stops in time before that. */
-const KILL_SHOWN_MS = 7 * 86_400_000;
 
 export interface StopTarget {
   readonly container: EngineContainer;
@@ -107,7 +109,9 @@ export class ContainerStops {
       if (wasKilledAtTimeout(container.exitCode, earlyMs)) this.#noteKill(container, stop);
     }
     const nowMs = this.#options.clock.nowMs();
-    for (const { atMs, slot } of this.#kills.values()) if (nowMs - atMs > KILL_SHOWN_MS) this.#kills.delete(slot);
+    for (const { atMs, slot } of this.#kills.values()) {
+      if (nowMs - atMs > CONTAINER_KILL_SHOWN_MS) this.#kills.delete(slot);
+    }
   }
 
   /** The stops of a deployment's containers that have begun and not ended. */

@@ -1168,6 +1168,53 @@ spec:
                       maxLength: 24
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                       format: date-time
+                kills:
+                  description: The containers that were lately killed at a stop timeout which has not been raised since.
+                  type: object
+                  required:
+                    - devices
+                    - lastDevice
+                    - lastAt
+                  properties:
+                    devices:
+                      description: Targets that killed a container in the week up to 'lastAt'.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    lastDevice:
+                      description: The target of the latest kill. A device id (lower-case letters, digits and inner hyphens), up to 63
+                        characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                    lastAt:
+                      description: When that kill was. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
+                cutAtShutdown:
+                  description: The targets whose updater is too old to give a container its stop timeout at a shutdown.
+                  type: object
+                  required:
+                    - devices
+                    - firstDevice
+                  properties:
+                    devices:
+                      description: How many they are.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    firstDevice:
+                      description: The first of them by name. A device id (lower-case letters, digits and inner hyphens), up to 63 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
                 outageSince:
                   description: Since when enough targets have been unhealthy to count as an outage. A UTC time such as
                     2026-01-31T12:00:00.000Z.

@@ -18,6 +18,7 @@ const FINDINGS_OF_ALERT = {
   IntermittentDevicesSilent: ["DevicesSilent"],
   DevicesUnhealthy: [...DEVICE_PROBLEMS, "UpgradesStalled", "DevicesUnpatched"],
   ResourceUnhealthy: [
+    "ContainerKilled",
     "DeploymentPaused",
     // The alert's `finding` label calls a rollback `DeploymentFailing`.
     "DeploymentRolledBack",
@@ -31,6 +32,7 @@ const FINDINGS_OF_ALERT = {
     "RunLeftOut",
     "ScheduleStopped",
     "SecretProblem",
+    "ShutdownCutsStops",
     "WindowProblem",
   ],
   ControlPlaneUnhealthy: [
