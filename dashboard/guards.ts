@@ -61,7 +61,8 @@ export class KeyGuard {
     const url = new URL(request.url);
     if (!url.pathname.startsWith(this.#root)) return request;
     url.pathname = url.pathname.replace(this.#root, "/");
-    const stripped = new Request(url, request);
+    // Copying the whole request would read its `signal`, which makes Deno print a warning.
+    const stripped = new Request(url, { method: request.method, headers: request.headers, body: request.body });
     this.#cameUnderRoot.add(stripped);
     return stripped;
   }

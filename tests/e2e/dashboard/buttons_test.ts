@@ -67,6 +67,11 @@ browserTest("one's own dashboard", async (page, t) => {
     await sees(page, "main", "The fleet has no devices", "its data is lost");
   });
 
+  await t.step("prints only its address and how to stop it", async () => {
+    const [, ...rest] = (await Deno.readTextFile(`${plane.dir}/admins/admin/dashboard.log`)).trimEnd().split("\n");
+    assertEquals(rest, ["fleetctl: open this address in a browser; press Ctrl-C to stop"]);
+  });
+
   await t.step("follows a release, and proceeds past its failed canary", async () => {
     world.device("canary", { outcome: () => "rolled-back", heartbeatMs: 5_000 });
     world.device("till", { heartbeatMs: 5_000 });
