@@ -31,6 +31,8 @@ export function stopAdvice({ deployments, nowMs }: Pick<DeviceDetails, "deployme
         steps: [
           "if it needs more time, raise its stopTimeoutSeconds",
           "if it ignores the stop signal, set its stopSignal, or set init: true",
+          "only the new container gets such a setting, so the change that brings it may kill the old one once more",
+          "this notice ends when the container next stops in time, for example in a restart, or after a week",
         ],
       })),
     ];
