@@ -10,6 +10,7 @@ import { type FleetAccess, type Listing, reportedValue } from "../ports/fleet_ac
 import type { StagedResource } from "../ports/resource_store.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { stableFromHistory } from "../rollout/migration.ts";
+import { isAwaited } from "../display/waiting_text.ts";
 import { isSameVersion, type VersionContent, versionOf } from "./content.ts";
 
 /** A version that an undo can return to. `content` is undefined if the history has not kept it. */
@@ -86,7 +87,7 @@ export async function mayBeAtFault(resource: StagedResource, fleet: FleetAccess)
   const failed = resource.kind === "AgentRelease"
     ? resource.status?.failed || resource.status?.rolledBack || resource.status?.lost
     : resource.status?.failed;
-  if (dying || failed || holdRule(hold)?.isUrgent) return true;
+  if (dying || failed || holdRule(hold)?.isUrgent || isAwaited(resource, "FirstHealthCheck")) return true;
   // A rollout can also stop because a device is offline or postpones the change. So blame the change only if the device
   // that stopped the rollout has started installing it.
   return hold?.device !== undefined && await hasStarted(hold.device, resource, fleet);

@@ -11,6 +11,7 @@ import { conditionOf } from "../resources/conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { age, counted, toKebabCase } from "../display/format.ts";
 import { describeAction, devicesAction, hint, rolloutAction, type SuggestedAction } from "../display/suggestions.ts";
+import { isAwaited } from "../display/waiting_text.ts";
 import { failureLogsAction } from "../devices/advice/logs_command.ts";
 import { continuedOutage, isOutageUrgent } from "../liveness/downtime.ts";
 import { problemText } from "../releases/kind.ts";
@@ -44,6 +45,9 @@ export const RELEASE_FAILING_PERCENT = 2;
  * containers running, so those containers must be failing or missing too.
  */
 const NONE_SERVE = "Their previous containers are failing too, or they have none";
+const MAY_MIGRATE =
+  "New containers have yet to pass their first health check, and may be migrating data, which an undo " +
+  "would interrupt";
 const RETRIES = "Running containers stay up, and devices retry where that can help";
 
 export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
@@ -222,6 +226,7 @@ function unhealthyFinding(
     why: [
       ...failureLines(causes, status.lastError),
       ...areDownloadsFailing(causes) ? [NONE_SERVE] : [],
+      ...isAwaited(deployment, "FirstHealthCheck") ? [MAY_MIGRATE] : [],
       ...systemUpgradeLines(view, tally?.unhealthy),
       ...earlier === undefined ? [] : [downtimeLine(earlier)],
     ],

@@ -76,6 +76,21 @@ for (const reason of ["DevicesSilent", "DevicesRestarting"] as const) {
   });
 }
 
+Deno.test("status says that an overdue container may be migrating data, and names the undo", async () => {
+  const fleet = await MemoryFleet.open();
+  const { hold: _, ...record } = heldRollout("CanaryFailed");
+  const waitingFor = [{ reason: "FirstHealthCheck", devices: 1 }];
+  const rollout = { ...record, phase: "Canaries" as const, waitingFor };
+  await fleet.deployment("web", {}, { ...READY, ready: 2, pending: 1, unhealthy: 1, rollout });
+  await addGoodRollout(fleet, "FleetDeployment", "web");
+  const [finding] = checkedReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS).findings;
+  assertStringIncludes(String(finding?.why), "may be migrating data, which an undo would interrupt");
+  assertStringIncludes(
+    String(finding?.next),
+    "if the change is at fault, 'fleetctl deployment undo web' rolls it back",
+  );
+});
+
 Deno.test("a hold for crashes can wait once its devices have recovered for long enough, and names the retry", async () => {
   const findingAt = async (urgentUntil: string) => {
     const hold = { id: "1", reason: "DevicesRestarting", message: "the cause", urgentUntil };
