@@ -77,7 +77,9 @@ export class Admin {
     const before = deployment?.spec.podmanV0.containers ?? [];
     const flawed = before.filter(({ image }) => world.flaws.has(contentIn(image))).map(({ image }) => partOf(image));
     const changed = flawed.length > 0 ? flawed : dice.pick([...PARTS.map((part) => [part]), PARTS]);
-    const tags = tagsAfter(before, changed, content);
+    // Only the client has a health check.
+    const isSlow = world.flaws.get(content)?.symptom === "startsSlowly";
+    const tags = tagsAfter(before, isSlow ? [...changed, "app"] : changed, content);
     world.note(`the stack has the tags ${JSON.stringify(tags)}`);
     return stackSpec(stack, tags);
   }

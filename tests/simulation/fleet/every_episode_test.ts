@@ -14,3 +14,6 @@ testSeeds([20270181]);
 
 // A secret is set back while some devices cannot download a good workload, which must still finish.
 testSeeds([2701613]);
+
+// A first wave waits for a health check that never passes.
+testSeeds([3100592]);

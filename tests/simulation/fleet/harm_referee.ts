@@ -112,7 +112,8 @@ export class HarmReferee {
     // A download that fails harms nobody. It must stop all the same if it fails everywhere.
     const isHarmless = flaw.symptom === "unavailable" && (flaw.only !== undefined || flaw.spares !== undefined);
     const wasBroken = !machine.canDownload || wasFailing || (kind === "deployment" && machine.isUnhealthy);
-    if (isHarmless || wasBroken || flaw.afterS >= wish.soakS) return;
+    const outlastsSoak = flaw.symptom !== "startsSlowly" && flaw.afterS >= wish.soakS;
+    if (isHarmless || wasBroken || outlastsSoak) return;
     // A retry starts the waves over, but the devices that fell silent still count.
     const silent = this.#truth.takers(kind).filter((one) =>
       one.silencedBy === kind && !this.#forgottenChanges.has(one.changed[kind])

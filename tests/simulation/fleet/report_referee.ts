@@ -57,7 +57,8 @@ export class ReportReferee {
   #noteHealth(machine: Machine): void {
     const [nowMs, { crashes, isUnhealthy, workload }] = [this.#world.nowMs(), machine];
     const isRunning = machine.runs.deployment !== undefined && workload.isRunning("deployment");
-    if (!isRunning || isUnhealthy || crashes.at(-1)?.atMs === nowMs) this.#downAtMs.set(machine, nowMs);
+    const isSlow = machine.flawOf(machine.runs.deployment?.content)?.symptom === "startsSlowly";
+    if (!isRunning || isUnhealthy || isSlow || crashes.at(-1)?.atMs === nowMs) this.#downAtMs.set(machine, nowMs);
     if (!isRunning || !isUnhealthy || !machine.isOnline) this.#servedAtMs.set(machine, nowMs);
   }
 

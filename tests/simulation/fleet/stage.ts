@@ -27,6 +27,8 @@ export interface Variant {
   readonly stack?: Stack | undefined;
   /** Whether some devices are set up, and then stay in a drawer for weeks. */
   readonly hasSpares?: boolean;
+  /** Whether a bad stack that would exit at once runs instead, and never passes its health check. */
+  readonly startsSlowly?: boolean;
 }
 
 export class Stage {

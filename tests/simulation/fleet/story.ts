@@ -50,7 +50,12 @@ const CIRCUMSTANCES = ["none", "none", "none", "broken", "firewall", "unhealthy"
 export function variantOf(seed: number): Variant {
   const dice = new Dice(seed ^ 0x5eed_5eed);
   const stack = { hasVolume: dice.chance(0.5), warmUpS: dice.pick([0, 20]) };
-  return { stack: dice.chance(0.5) ? stack : undefined, hasSpares: dice.chance(0.2) };
+  const [hasStack, hasSpares] = [dice.chance(0.5), dice.chance(0.2)];
+  return {
+    stack: hasStack ? stack : undefined,
+    hasSpares,
+    startsSlowly: hasStack && stack.hasVolume && dice.chance(0.7),
+  };
 }
 
 /** The diary of a seed, and what went wrong, if anything. Stories share globals, so tell only one at a time. */
@@ -264,6 +269,9 @@ class Story {
     ]);
     const { canaries } = this.#stage.truth;
     const spares = canaries.size > 0 && dice.chance(0.6) ? [...canaries].slice(0, 3) : undefined;
+    if (symptom === "neverStarts" && kind === "deployment" && this.#stage.variant.startsSlowly) {
+      return defined({ symptom: "startsSlowly" as const, afterS: Infinity, only, spares });
+    }
     return defined({ symptom, afterS, only, spares });
   }
 
@@ -273,6 +281,8 @@ class Story {
     const flaw = truth.flawOf(kind);
     if (flaw === undefined) return 0;
     const canariesS = truth.canaries.size > 0 && (flaw.only ?? flaw.spares) ? 120 : 0;
+    // The story goes on during the wait for a migration, or after it.
+    if (flaw.symptom === "startsSlowly") return canariesS + this.#dice.pick([240, 780]);
     // By then a container that has crashed once looks well again.
     const recoveryS = flaw.symptom === "crashes" && flaw.afterS > 180 ? 300 : 0;
     return canariesS + recoveryS + (flaw.afterS === 0 ? 120 : 45 + flaw.afterS + noticedWithinS(kind, flaw));
