@@ -92,6 +92,12 @@ stop_container() {
   [ $? != 124 ] || ask kill "$1"
 }
 
+# log_kill ID: tells the journal if a container's stop has ended with the kill at its timeout. No agent runs to see that.
+log_kill() {
+  kill_text='killed {{.Name}}, which did not stop within its stopTimeoutSeconds of {{.Config.StopTimeout}}'
+  ask container inspect --format "{{if eq .State.ExitCode 137}}$kill_text{{end}}" "$1" | grep .
+}
+
 # Stops the containers of stop_order, each in a job that first waits for the jobs of those that it awaits.
 stop_in_order() {
   while read -r id state awaited; do
@@ -100,6 +106,8 @@ stop_in_order() {
         while eval "kill -0 \$job_$other" 2>/dev/null; do sleep 0.1; done
       done
       stop_container "$id" "$state" >/dev/null
+      # The exit code of a container that was between two runs is that of its crash.
+      case $state in running | paused | stopping) log_kill "$id" ;; esac
     ) &
     eval "job_$id=\$!"
   done

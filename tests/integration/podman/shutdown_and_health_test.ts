@@ -37,20 +37,21 @@ async function start(service: PodmanService, engine: PodmanEngine, name: string,
   return id;
 }
 
-/** Runs the script while systemd is in this state. */
-async function stopContainers({ directory }: PodmanService, state: string): Promise<void> {
+/** Runs the script while systemd is in this state, and returns what it logs. */
+async function stopContainers({ directory }: PodmanService, state: string): Promise<string> {
   const script = `
     mkdir -p runtime/podman
     ln -sf "$PWD/podman.sock" runtime/podman/
     systemctl() { echo ${state}; }
     . "$0"`;
-  const { code } = await new Deno.Command("sh", {
+  const { code, stdout } = await new Deno.Command("sh", {
     args: ["-c", script, `${REPOSITORY_ROOT}/deploy/containers/stop-containers.sh`],
     cwd: directory,
     env: { XDG_RUNTIME_DIR: `${directory}/runtime`, HOME: directory },
     stderr: "inherit",
   }).output();
   assertEquals(code, 0);
+  return new TextDecoder().decode(stdout);
 }
 
 /** Starts a container that runs `onStop` for each stop signal. */
@@ -96,6 +97,12 @@ podmanTest("at a shutdown, a slow stop delays no container of another chain", as
   assertEquals(await Deno.readTextFile(`${service.directory}/tmp/stops`), "db\nworker\n");
 });
 
+podmanTest("a shutdown logs the container that it has to kill", async (service, engine) => {
+  await startTrapping(service, engine, "deaf", ":", { stopTimeoutSeconds: 1 });
+  const log = await stopContainers(service, "stopping");
+  assertEquals(log, "killed deaf, which did not stop within its stopTimeoutSeconds of 1\n");
+});
+
 podmanTest("a shutdown signals no container again, and kills one whose timer is lost", async (service, engine) => {
   const stops = () => Deno.readTextFile(`${service.directory}/tmp/stops`).catch(() => "");
   const settings = { stopTimeoutSeconds: 3, dependsOn: [{ name: "db" }] };
@@ -104,8 +111,9 @@ podmanTest("a shutdown signals no container again, and kills one whose timer is 
   // A timer that is far too long stands in for one that Podman has lost.
   const earlierStop = service.podman("stop", "--time", "600", api);
   await waitUntil("the first signal", async () => await stops() !== "");
-  await stopContainers(service, "stopping");
+  const log = await stopContainers(service, "stopping");
   await earlierStop;
+  assertEquals(log, "killed api, which did not stop within its stopTimeoutSeconds of 3\n");
   assertEquals(await stops(), "api\ndb\n");
 });
 
