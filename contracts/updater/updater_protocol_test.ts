@@ -116,6 +116,7 @@ pure("the parts of a response validate every field", () => {
     undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
     upgradeTrial: HELD_BACK_TRIAL,
+    releaseNumber: 6,
     journalProblem: "the file system is read-only",
     hold: { reason: "disk", until: "2030-01-01T00:00:00.000Z" },
     transaction: transaction &&

@@ -61,7 +61,7 @@ async function fleetWith(status: FleetDeploymentStatus, reported = {}): Promise<
 }
 
 const PULL_FAILURE = { phase: "failed", reason: "ImageUnavailable", error: "app: manifest unknown", containers: [] };
-const FAILED = { failed: 1, pending: 0, lastError: `d1: ${PULL_FAILURE.error}` };
+const FAILED = { failed: 1, pending: 0, lastError: `d1: ${PULL_FAILURE.error}`, lastFailure: { device: "d1" } };
 const CAUSE = /\nfleetdeployment\/web failed on d1: app: manifest unknown\n$/;
 
 Deno.test("apply --wait ends with the containers of the applied deployment, once it is ready", async () => {

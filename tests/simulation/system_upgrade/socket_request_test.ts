@@ -133,7 +133,7 @@ Deno.test("over the socket: an attempt is answered once it is durable, shown in 
     const attempt = sampleSystemAttempt();
     const before = await ask({ request: "status" });
     assert(before.ok);
-    assertEquals(before.state.capabilities, ["https", "AptFullUpgradeV1"]);
+    assertEquals(before.state.capabilities, ["https", "AptFullUpgradeV1", "LongStopsV1"]);
     assertEquals([before.state.busy, before.state.systemUpgrade], [false, undefined]);
     const accepted = await ask({ request: "system-upgrade", attempt });
     assert(accepted.ok);
