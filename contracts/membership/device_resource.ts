@@ -52,6 +52,8 @@ export const DEVICE_ID_LABEL = "device-id";
  * The annotation in which `fleetctl device replace` tells the operator what a device's predecessor ran. Its value has one
  * word for each deployment: `UID/GENERATION/VERSION`. If the predecessor had kept an earlier workload than its entry's, the
  * word is `UID/GENERATION//IMAGES`, with the latest generation that it can have had and short digests of its images.
+ *
+ * On a device that `fleetctl` has retired, the annotation says what that device itself ran.
  */
 export const PREDECESSOR_ANNOTATION = "fleet.nationtech.io/predecessor-ran";
 

@@ -2,7 +2,7 @@
  * Decides with which version a replacement device begins. It may get its predecessor's data, so it must never start an
  * older version than that device ran, nor a newer one outside the change window.
  *
- * A retired device loses its entries, so `fleetctl device replace` records their versions on the successor.
+ * A retired device loses its entries, so `fleetctl` records their versions on that device and on its successor.
  *
  * @module
  */

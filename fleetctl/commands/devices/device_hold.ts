@@ -26,6 +26,7 @@ import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { findResources, reportNotFound } from "../listing.ts";
+import { recordVersions } from "./record_versions.ts";
 
 const HOLD_HELP = `
 Examples:
@@ -48,6 +49,8 @@ export interface DeviceSpecEdit {
   readonly done: string;
   /** Whether to ask for confirmation if the edit starts upgrades or removes containers. */
   readonly asks?: true;
+  /** Runs before a device's spec is changed. */
+  readonly prepare?: (name: string, fleet: FleetAccess) => Promise<void>;
   /** Returns the fields of the spec to set, or null if the device needs no change. */
   readonly fields: (device: Device) => SpecMembers<"Device"> | null;
   readonly notes?: (device: Device, fleet: FleetAccess) => string[] | Promise<string[]>;
@@ -128,6 +131,7 @@ export function retirementEdit(
     verb: "Retire",
     done: "retired",
     asks: true,
+    prepare: recordVersions,
     fields: ({ spec }) => {
       const retired = { at: new Date(nowMs).toISOString(), ...spec.retired, ...given };
       return sameJson(retired, spec.retired) ? null : { retired };
@@ -171,6 +175,7 @@ export async function changeDevices(
     what: "changing devices",
     items: [...new Set(names)],
     run: async (name) => {
+      await change.prepare?.(name, fleet);
       const result = await changeFields(change.verb.toLowerCase(), fleet.store, "Device", name, change.fields);
       // The device has already been changed, so its result must be printed even if `change.notes` fails. Ignore that
       // error here. `done` throws it after printing the result.

@@ -125,7 +125,7 @@ async function configureSuccessor(old: Device, to: string, context: CommandConte
   const { store } = context.fleet;
   await retryOnConflict("configure", store, "Device", to, async (stored, tryWrite) => {
     const successor = buildSuccessor(old, to, stored);
-    const ran = await whatItRan(old, stored, context);
+    const ran = await whatItRan(old, context);
     const input = {
       ...successor,
       ...ran && { annotations: { ...successor.annotations, [PREDECESSOR_ANNOTATION]: ran } },
@@ -138,10 +138,10 @@ async function configureSuccessor(old: Device, to: string, context: CommandConte
 }
 
 /** Reads which versions the old device runs, for its successor's annotation. */
-async function whatItRan(old: Device, successor: Device | null, { fleet }: CommandContext) {
-  // When the command is repeated, the old device has lost its entries, and only the first note knows them.
-  const first = old.spec.retired?.replacedBy && successor?.metadata.annotations?.[PREDECESSOR_ANNOTATION];
-  return first || predecessorNote((await fleet.deployments({ deviceId: old.metadata.name })).found, old);
+async function whatItRan(old: Device, { fleet }: CommandContext): Promise<string | undefined> {
+  // A retired device has lost its entries, and only the note from its retirement knows them.
+  const noted = old.spec.retired && old.metadata.annotations?.[PREDECESSOR_ANNOTATION];
+  return noted || predecessorNote((await fleet.deployments({ deviceId: old.metadata.name })).found, old);
 }
 
 /**

@@ -41,6 +41,7 @@ import { rotationAdvice } from "../../secrets/on_device.ts";
 import { folderOption } from "../nats/nats_init.ts";
 import { type PasswordState, revocationVerdict } from "./revocation_verdict.ts";
 import { openLoginsBucket } from "./token.ts";
+import { recordVersions } from "./record_versions.ts";
 
 const HELP = `
 Examples:
@@ -202,6 +203,7 @@ async function retire(
   { reason, revokedAt }: { readonly reason?: string; readonly revokedAt: string | undefined },
   fleet: FleetAccess,
 ): Promise<void> {
+  await recordVersions(name, fleet);
   await changeFields("retire", fleet.store, "Device", name, ({ spec }) => {
     const at = revokedAt ?? new Date(fleet.nowMs()).toISOString();
     const retired = { at, ...defined({ revokedAt }), ...spec.retired, ...defined({ reason }) };

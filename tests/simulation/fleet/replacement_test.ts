@@ -74,6 +74,16 @@ Deno.test("a successor starts the version that its predecessor ran, although it 
   assertEquals(shop.started, [2]);
 });
 
+Deno.test("a successor starts its predecessor's version also if that device was retired long before", async () => {
+  await using shop = await Shop.open();
+  await shop.apply({ ...specOf("deployment", 2), soakSeconds: 3_600 });
+  await shop.apply({ window: CLOSED, paused: true });
+  await shop.world.command("device retire canary --yes");
+  await shop.world.run(300);
+  await shop.replace("canary");
+  assertEquals(shop.started, [2]);
+});
+
 Deno.test("a successor skips the stable version if its predecessor ran a later one that has left the spec", async () => {
   await using shop = await Shop.open();
   await shop.apply({ ...specOf("deployment", 2), soakSeconds: 3_600 });
