@@ -22,6 +22,7 @@ function status(changes: Partial<FleetDeploymentStatus> = {}): FleetDeploymentSt
     failed: 1,
     pending: 1,
     lastError: `device-2: ${ERROR}`,
+    lastFailure: { device: "device-2" },
     conditions: [{
       type: "Ready",
       status: "False",
