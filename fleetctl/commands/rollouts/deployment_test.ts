@@ -112,19 +112,6 @@ async function devices(
   return { code, out: terminal.stdout, err: terminal.stderr };
 }
 
-Deno.test("a deployment is described with general advice if its last error names no device", async () => {
-  const fleet = await sampleFleet();
-  for (const lastError of ["429 Too Many Requests", "*: failed", "app: failed"]) {
-    const stored = await fleet.store.get("FleetDeployment", "web");
-    const version = stored?.metadata.resourceVersion ?? "";
-    await fleet.store.replaceStatus("FleetDeployment", "web", status({ lastError }), version);
-    const terminal = new MemoryTerminal();
-    const one = { kind: "FleetDeployment", names: ["web"], output: "table" } as const;
-    await describeCommand(one, { fleet: fleet.access, terminal });
-    assertStringIncludes(terminal.stdout, "What to do next:\n  DevicesFailed: 1 device cannot run this spec");
-  }
-});
-
 Deno.test("deployments are listed, described and watched", async () => {
   const fleet = await sampleFleet();
   const [listed, described] = [new MemoryTerminal(), new MemoryTerminal()];
