@@ -133,16 +133,18 @@ export function entriesOf(deviceId: string, records: readonly DeviceRecord[]): D
 type HistoryRow = [DeviceHistoryEntry, ...DeviceHistoryEntry[]];
 
 /**
- * Gives one row to each person's repeated commands, one to their forwarded ports and one to their exports with each
- * outcome, which would otherwise push all changes out of sight. No row reaches across a change, so the rows still show
- * who was there before and after it.
+ * Gives one row to each person's repeated commands, one to their forwarded ports and one to their identical exports,
+ * which would otherwise push all changes out of sight. No row reaches across a change, so the rows still show who was
+ * there before and after it.
  */
 function historyRows(entries: readonly DeviceHistoryEntry[]): HistoryRow[] {
   const rows: HistoryRow[] = [];
   const open = new Map<string, HistoryRow>();
   for (const entry of entries) {
     if (!SESSION_ACTIONS.includes(entry.action)) open.clear();
-    const key = `${actionText(entry)} ${authorText(entry.author)}`;
+    // A transfer's detail is part of its result: it names the containers that were killed.
+    const result = entry.outcome && [entry.outcome, entry.detail];
+    const key = JSON.stringify([entry.action, authorText(entry.author), result]);
     const row = open.get(key);
     if (row !== undefined) {
       row.push(entry);
