@@ -51,6 +51,7 @@ import {
   placementFields,
   placementWarnings,
 } from "../resources/kind.ts";
+import { migrationAdvice } from "./migration_advice.ts";
 import { procBindWarnings } from "./proc_bind.ts";
 import { pendingRemoval } from "./removal.ts";
 import { removalAdvice } from "./removal_advice.ts";
@@ -224,7 +225,8 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
 }
 
 export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): Advice[] {
-  return [...healthAdvice(deployment), ...progressAdvice(deployment, canUndo)];
+  const migration = isAwaited(deployment, "FirstHealthCheck") ? [migrationAdvice(deployment.metadata.name)] : [];
+  return [...migration, ...healthAdvice(deployment), ...progressAdvice(deployment, canUndo)];
 }
 
 /**
@@ -377,14 +379,16 @@ function problemIn(report: DeploymentStatus | undefined): string | undefined {
   return report?.error ?? report?.failedRerun;
 }
 
-/** A report's reason, with the progress of any image pulls: `Pulling (12.0 MiB of 100.0 MiB)`. */
-function reasonText({ containers, reason }: DeploymentStatus): string | undefined {
+/** A report's reason, with what the device is waiting for: `Pulling (12.0 MiB of 100.0 MiB)`, or `stopping api`. */
+function reasonText({ containers, overdue, reason, stopping = [] }: DeploymentStatus): string | undefined {
   const pulls = containers.flatMap(({ pull }) => pull ?? [])
     .map(({ receivedBytes, totalBytes }) =>
       totalBytes === undefined ? byteSize(receivedBytes) : `${byteSize(receivedBytes)} of ${byteSize(totalBytes)}`
     );
+  const stop = stopping.length === 0 ? undefined : `stopping ${joined(stopping.map(({ container }) => container))}`;
+  if (reason === undefined) return stop;
   // Remove duplicates, because containers with the same image report the same pull.
-  return reason && withDetail(reason, joined([...new Set(pulls)]));
+  return withDetail(reason, joined([...new Set(pulls), stop, overdue ? "may be migrating data" : undefined]));
 }
 
 function okCell(report: DeploymentStatus): CellValue {

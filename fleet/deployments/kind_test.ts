@@ -1,11 +1,13 @@
 import { assertEquals } from "@std/assert";
-import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { DeploymentStatus, FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { deploymentFailed } from "../../testing/samples/deployment_documents.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { openRecord } from "../../testing/samples/rollout_samples.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../testing/samples/status_samples.ts";
 import { rolloutSummary } from "../rollout/rollout.ts";
 import { stepText } from "../display/suggestions.ts";
-import { deploymentAdvice, deploymentState } from "./kind.ts";
+import type { DeploymentOnDevice } from "../ports/fleet_access.ts";
+import { deploymentAdvice, deploymentState, deploymentStatusColumns } from "./kind.ts";
 
 /** A deployment with the status that the operator writes. */
 function withStatus(changes: Partial<DeploymentStatusFacts> = {}): FleetDeployment {
@@ -56,4 +58,23 @@ Deno.test("the advice for a deployment that waits for a device on hold says how 
   const rollout = { ...rolloutSummary(openRecord()), waitingFor: [{ reason: "OnHold", devices: 1 }] };
   const [advice] = deploymentAdvice({ ...waiting, status: { targets: 2, ready: 1, failed: 0, pending: 1, rollout } });
   assertEquals(advice?.steps.map(stepText).at(-1), "end the hold of a device: fleetctl device unhold NAME");
+});
+
+Deno.test("the advice for a rollout that waits for overdue containers says that they may be migrating data", () => {
+  const waitingFor = [{ reason: "FirstHealthCheck" as const, devices: 1 }];
+  const rollout = { ...rolloutSummary(openRecord()), waitingFor };
+  const waiting = { ...withStatus(), status: { targets: 2, ready: 0, failed: 0, pending: 2, rollout } };
+  assertEquals(deploymentAdvice(waiting)[0]?.code, "FirstHealthCheck");
+});
+
+Deno.test("a device's reason names its stopping containers, and says if one may be migrating data", () => {
+  const column = deploymentStatusColumns(0, () => true).find(({ title }) => title === "REASON");
+  const reasonOf = (fields: Partial<DeploymentStatus>) => {
+    const value = { ...deploymentFailed, reason: undefined, containers: [], ...fields };
+    return column?.cell({ status: { kind: "value", value } } as DeploymentOnDevice);
+  };
+  const stopping = [{ container: "api", until: "2027-01-31T12:00:00.000Z" }];
+  assertEquals(reasonOf({ stopping }), "stopping api");
+  assertEquals(reasonOf({ stopping, reason: "ContainerFailed" }), "ContainerFailed (stopping api)");
+  assertEquals(reasonOf({ overdue: true, reason: "ContainerStarting" }), "ContainerStarting (may be migrating data)");
 });

@@ -9,6 +9,7 @@ import type { LastOutage } from "../../contracts/resources/last_outage.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
+import { MAY_MIGRATE } from "../deployments/migration_advice.ts";
 import { age, counted, toKebabCase } from "../display/format.ts";
 import { describeAction, devicesAction, hint, rolloutAction, type SuggestedAction } from "../display/suggestions.ts";
 import { isAwaited } from "../display/waiting_text.ts";
@@ -45,9 +46,6 @@ export const RELEASE_FAILING_PERCENT = 2;
  * containers running, so those containers must be failing or missing too.
  */
 const NONE_SERVE = "Their previous containers are failing too, or they have none";
-const MAY_MIGRATE =
-  "New containers have yet to pass their first health check, and may be migrating data, which an undo " +
-  "would interrupt";
 const RETRIES = "Running containers stay up, and devices retry where that can help";
 
 export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {

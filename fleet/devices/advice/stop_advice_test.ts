@@ -34,3 +34,8 @@ Deno.test("describe warns that the cure for a kill takes effect one stop later, 
   const [advice] = adviceOn({ killed: [{ container: "db", at: "1970-01-01T21:00:00.000Z", stopTimeoutSeconds: 10 }] });
   assertMatch(String(advice?.steps), /may kill the old one once more.*ends when the container next stops in time/);
 });
+
+Deno.test("describe says that an overdue container may be migrating data", () => {
+  assertEquals(problemsOf({}), []);
+  assertMatch(problemsOf({ overdue: true }).join(), /may be migrating data, which an undo would interrupt/);
+});
