@@ -8,9 +8,10 @@ import { volumeName } from "../../../contracts/containers/podman_workload.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import type { ExportRequest, VolumePlan, VolumeReport } from "../../../contracts/support/volume_transfers.ts";
+import { KILL_REMEDIES } from "../../../fleet/devices/advice/stop_advice.ts";
 import { age, byteSize, joined } from "../../../fleet/display/format.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
-import type { Stream } from "../../../lib/bus/stream/stream.ts";
+import { type Stream, StreamEnded } from "../../../lib/bus/stream/stream.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import type { WritableFile } from "../../../lib/durable/file_system.ts";
 import { printable } from "../../../lib/printable.ts";
@@ -59,6 +60,13 @@ interface Exported {
   readonly killed: readonly string[];
   /** The fields of the device's reports from `sending` on. */
   readonly reported: VolumeReport;
+  /** Whether the stream was closed or lost after the archive had arrived. */
+  readonly isCutOff: boolean;
+}
+
+interface ExportState extends TransferState {
+  /** Set once the file is written. */
+  exported?: Exported;
 }
 
 export function addVolumeExport(volume: Command, runner: CommandRunner): void {
@@ -82,23 +90,24 @@ async function exportCommand(options: ExportOptions, runner: CommandRunner): Pro
   const { signal, terminal } = runner.world;
   signal.throwIfAborted();
   const { exists } = await checkTarget(options.output);
-  const exported = await withSupportConnection(runner, options, async (connection) => {
+  const state: ExportState = { isDone: false };
+  await withSupportConnection(runner, options, async (connection) => {
     const { client, recordTransfer } = connection;
     const { manifest, request } = await reviewExport({ ...options, exists }, connection, runner);
-    if (options.dryRun) return undefined;
+    if (options.dryRun) return;
     const detail = joined([request.deployment, request.only?.join(", ")], ": ");
     const event = defined({ action: "VolumeExport", detail });
-    const state: TransferState = { isDone: false };
     const follow = (report: ProgressReporter) =>
       client.withStream(
         { volumes: { export: request } },
         (stream) => receive(stream, { ...options, manifest }, state, report),
       );
-    return await recordTransfer(event, state, () => withTerminalProgress(terminal, "exporting", follow));
+    await recordTransfer(event, state, () => withTerminalProgress(terminal, "exporting", follow));
+  }).finally(async () => {
+    // An interrupted export may have written its file too.
+    if (state.exported !== undefined) await printResult(state.exported, options, terminal);
   });
-  if (exported === undefined) return;
-  await printResult(exported, options, terminal);
-  if (exported.killed.length > 0) runner.exitCode = EXIT.killed;
+  if (state.exported?.killed.length) runner.exitCode = EXIT.killed;
 }
 
 /** Checks that the export can be made, says what it leaves out, and asks for confirmation. */
@@ -148,13 +157,16 @@ async function consultFleet(
   return { manifest: deployment?.spec.podmanV0.containers, isRetired: device?.spec.retired !== undefined };
 }
 
-/** Follows an export on its stream, and keeps `state` up to date. */
+/**
+ * Follows an export on its stream, and keeps `state` up to date. After the archive, the device waits for the deployment
+ * to be ready. If the stream ends during that wait, the archive is whole, and is kept.
+ */
 async function receive(
   stream: Stream,
   { deviceId, manifest, output }: ExportOptions & { readonly manifest: Manifest },
-  state: TransferState,
+  state: ExportState,
   report: ProgressReporter,
-): Promise<Exported> {
+): Promise<void> {
   const plan = await readPlan(stream);
   report("the device is copying");
   let reported = await readUntil("sending", stream);
@@ -162,31 +174,41 @@ async function receive(
   const killed = killedWriters(reported.killed ?? [], plan, manifest);
   if (killed.length > 0) state.remark = `killed ${killed.join(", ")}`;
   const path = killed.length === 0 ? output : await pathAfterKill(output, systemClock.nowMs());
+  let earlyEnd: StreamEnded | undefined;
   async function* writtenTo(file: WritableFile) {
-    for await (const chunk of readData(stream, (later) => reported = { ...reported, ...later })) {
-      await file.write(chunk);
-      yield chunk;
+    try {
+      for await (const chunk of readData(stream, (later) => reported = { ...reported, ...later })) {
+        await file.write(chunk);
+        yield chunk;
+      }
+    } catch (error) {
+      if (!(error instanceof StreamEnded)) throw error;
+      earlyEnd = error;
     }
   }
   const { sizeBytes } = await writeArchive(path, (file) =>
     inspectArchive(writtenTo(file), {
       what: `accept the archive that ${deviceId} has sent`,
       onProgress: (doneBytes) => report(`received ${bytesOfTotal(doneBytes, tarBytes)}`),
-    }));
+    }).catch((error) => Promise.reject(earlyEnd ?? error)));
   state.isDone = true;
-  return { plan, path, sizeBytes, killed, reported };
+  state.exported = { plan, path, sizeBytes, killed, reported, isCutOff: earlyEnd !== undefined };
 }
 
 async function printResult(
-  { killed, path, plan, reported, sizeBytes }: Exported,
+  { isCutOff, killed, path, plan, reported, sizeBytes }: Exported,
   { deployment, deviceId }: ExportOptions,
   terminal: Terminal,
 ): Promise<void> {
   const done = `exported ${plan.volumes.join(", ")} from ${deviceId} to ${printable(path)} (${byteSize(sizeBytes)})`;
   await say(terminal, `${done}\n${downtimeLine(deployment, reported)}`);
   for (const name of killed) {
-    const loss = "what it had not saved is missing from the archive and from the device; raise its stopTimeoutSeconds";
-    await note(terminal, `${deployment}/${name} on ${deviceId} did not stop in time and was killed, so ${loss}`);
+    const loss = "what it had not saved is missing from the archive and from the device";
+    const problem = `${deployment}/${name} on ${deviceId} did not stop in time and was killed, so ${loss}`;
+    await note(terminal, [problem, ...KILL_REMEDIES].join("; "));
+  }
+  if (isCutOff && reported.step !== "ended") {
+    await note(terminal, `warning: ${deviceId} has not yet said whether ${deployment} is ready after the export`);
   }
   if (reported.problem === undefined) return;
   await note(terminal, `warning: ${deployment} on ${deviceId} is not ready after the export: ${reported.problem}`);

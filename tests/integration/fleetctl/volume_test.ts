@@ -97,7 +97,10 @@ Deno.test("an export that has killed a container names it, replaces no file, and
   device.killed = ["app"];
   const first = await run(`volume export d1 web -o ${file}`);
   assertEquals([first.code, files()], [EXIT.killed, ["web.tgz"]]);
-  assertMatch(first.err, /^fleetctl: web\/app on d1 did not stop in time and was killed, .* stopTimeoutSeconds\n$/);
+  assertMatch(
+    first.err,
+    /^fleetctl: web\/app on d1 did not stop in time and was killed, .* stopTimeoutSeconds; .* stopSignal.*\n$/,
+  );
 
   await Deno.writeTextFile(file, "yesterday");
   const { code, out } = await run(`volume export d1 web -o ${file}`);
@@ -161,6 +164,33 @@ Deno.test("an export that fails or is interrupted leaves the earlier file, and n
   await fails(EXIT.interrupted, /^$/, interrupt.signal);
   await waitUntil("the device to hear of the interrupt", () => deviceEnd?.ended.aborted);
   assertEquals(await actions(), ["failed", "refused", "interrupted"].map((outcome) => `VolumeExport (${outcome})`));
+});
+
+Deno.test("an export that is cut off while the deployment starts keeps its whole archive", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { actions, device, file, files, folder, run } = await openFleet(stack);
+  device.archive = ARCHIVE;
+  const interrupt = new AbortController();
+  const cuts = [
+    [EXIT.ok, closing("Interrupted", "the device's agent is stopping")],
+    [EXIT.interrupted, () => interrupt.abort()],
+  ] as const;
+  for (const [expected, cut] of cuts) {
+    await Deno.writeTextFile(file, "yesterday");
+    device.before.ended = async (stream) => {
+      await waitUntil(
+        "the archive",
+        () => files().some((name) => Deno.statSync(`${folder}/${name}`).size === ARCHIVE.length),
+      );
+      await cut();
+      await aborted(stream.ended);
+    };
+    const { code, err, out } = await run(`volume export d1 web -o ${file}`, undefined, interrupt.signal);
+    assertEquals([code, files(), await Deno.readFile(file)], [expected, ["web.tgz"], new Uint8Array(ARCHIVE)]);
+    assertMatch(out, /^exported data from d1 to /);
+    assertEquals(err, "fleetctl: warning: d1 has not yet said whether web is ready after the export\n");
+  }
+  assertEquals(await actions(), ["VolumeExport (done)"]);
 });
 
 Deno.test("bad arguments and files are refused before the device is asked", async () => {
