@@ -50,6 +50,8 @@ export interface ChangeOptions extends StartupCheckOptions {
   readonly isTooLate?: () => boolean;
   /** Whether the deployment has been removed from the device. */
   readonly isLeaving?: () => boolean;
+  /** Whether a newer version makes the change needless. It is asked only until the old containers have stopped. */
+  readonly isSuperseded?: () => boolean;
   /**
    * Records that the switch from the old containers to the new ones begins.
    *
@@ -121,14 +123,21 @@ async function switchWorkload(
   const mustGoOn = !change.workload.rollBack || change.isResumed || change.isGoingBack;
   const outlivesLoop = mustGoOn && isRecorded &&
     change.outgoing.every((one) => isRemoved(one) || one.removal === "last");
-  const undone = outlivesLoop ? options.cancelled : AbortSignal.any([options.cancelled, options.signal]);
+  const superseded = new AbortController();
+  const undone = AbortSignal.any([options.cancelled, superseded.signal, ...outlivesLoop ? [] : [options.signal]]);
+  // Until a new container starts, no data has been migrated. So even a change that forbids rollbacks can be dropped.
+  const isDropped = () => {
+    if (options.isSuperseded?.()) superseded.abort();
+    return undone.aborted;
+  };
   const created = new Map<Incoming, string>();
   for (const slot of change.incoming) if (slot.started !== undefined) created.set(slot, slot.started.id);
   let outcome: Applied = { kind: "closed" };
   try {
-    const stopped = await stopOutgoing(change, undone, options);
+    const stopped = await stopOutgoing(change, isDropped, options);
     // The record of the switch stays, so that the next agent process goes on with it.
     if (stopped.isHandedOver) return outcome;
+    if (options.isSuperseded?.()) superseded.abort();
     if (isComplete(stopped) && await tryOut(change, isRemoved, created, undone, options)) outcome = { kind: "done" };
     else if (!undone.aborted) return outcome;
   } catch (error) {
@@ -195,8 +204,8 @@ async function settle({ slots }: ChangePlan, options: ChangeOptions): Promise<bo
  *
  * @throws {StepFailure} if a container that was at work cannot be stopped
  */
-async function stopOutgoing({ outgoing }: ChangePlan, undone: AbortSignal, { stopContainers }: ApplyOptions) {
-  const stopped = await stopContainers(outgoing, () => undone.aborted);
+async function stopOutgoing({ outgoing }: ChangePlan, isCancelled: () => boolean, { stopContainers }: ApplyOptions) {
+  const stopped = await stopContainers(outgoing, isCancelled);
   for (const [{ container, key }, error] of stopped.failures) {
     const fail = () => runForSlot(key, () => callEngine("stop", () => Promise.reject(error)));
     await (container.phase === "running" || container.state === "stopping" ? fail() : succeeds(fail));

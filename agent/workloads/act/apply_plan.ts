@@ -11,6 +11,7 @@ import type { FormerIds } from "../former_ids.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { PodmanOutage } from "../observe/podman_outage.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
+import { isSuperseded } from "../plan/plan_change.ts";
 import { isRemoved } from "../plan/plan_containers.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
 import { onlyRemoves, type SlotPlan } from "../plan/plan_slots.ts";
@@ -174,7 +175,12 @@ async function applyChanges(plan: PassPlan, touched: ReadonlySet<string>, option
     }
     const isTooLate = () => changes.isTooLate(change, plan.desired);
     const isLeaving = () => isRemoved(options.desiredState(), change.deploymentId);
-    const applied = await changes.apply(change, { ...options, isLeaving, isTooLate });
+    const applied = await changes.apply(change, {
+      ...options,
+      isLeaving,
+      isSuperseded: () => isSuperseded(change, options.desiredState()),
+      isTooLate,
+    });
     // Null means that the change continues in the background. It wakes the workload loop when it ends.
     if (applied === null) continue;
     onApplied(applied);

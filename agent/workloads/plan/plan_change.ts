@@ -3,12 +3,13 @@
  *
  * @module
  */
-import { containerContent } from "../../../contracts/containers/container_content.ts";
+import { containerContent, sameContainers } from "../../../contracts/containers/container_content.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { enginePolicyOf } from "../container_labels.ts";
+import type { DesiredState } from "../desired_state.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
-import { belongsTo, containerOf, isNamed, requiredContainers, revisionOf } from "./deployment_record.ts";
+import { belongsTo, containerOf, isNamed, requiredContainers, revisionOf, workloadOf } from "./deployment_record.ts";
 import {
   hasEnded,
   hasSucceeded,
@@ -174,6 +175,17 @@ function awaitsUnchanged(incoming: readonly Incoming[], workload: Workload, serv
  */
 export function pullKeyOf({ key }: SlotPlan): string {
   return `${key}_next`;
+}
+
+/**
+ * Whether a change should be dropped before its containers start, because other containers are desired by now. A resumed
+ * change may have begun to migrate data, and a rollback replaces containers that crash, so both go on.
+ */
+export function isSuperseded(change: ChangePlan, { entries }: DesiredState): boolean {
+  if (change.isResumed || change.isGoingBack) return false;
+  const entry = entries.get(change.deploymentId);
+  const desired = entry && workloadOf(entry);
+  return desired !== undefined && !sameContainers(change.workload, desired);
 }
 
 /** Whether Podman is busy with a container that the change must stop. A paused container does not count as busy. */
