@@ -67,6 +67,10 @@ export const restartAnswer = object({
       "take. The restart goes on, and 'waiting' names all its containers.",
     optional(integer(0)),
   ),
+  killed: described(
+    "The containers that it has killed, because they had not stopped within their timeout. An early answer names none.",
+    optional(containerNames),
+  ),
   problem: described("What went wrong.", optional(problem)),
 });
 export type RestartAnswer = Decoded<typeof restartAnswer>;

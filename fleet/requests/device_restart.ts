@@ -86,7 +86,8 @@ export async function requestRestart(
     await record("Refused", message);
     throw requests.error("E_DEVICE_OFFLINE", message);
   }
-  const { problem, restarted, stopSecondsLeft, waiting } = decodeBytes(restartAnswer, bytes, RESTART_ANSWER_MAX_BYTES);
+  const answer = decodeBytes(restartAnswer, bytes, RESTART_ANSWER_MAX_BYTES);
+  const { killed = [], problem, restarted, stopSecondsLeft, waiting } = answer;
   if (problem === undefined) await record(stopSecondsLeft === undefined ? "Restarted" : "Begun");
   else await record(PROBLEM_CODES[problem.reason] === "E_RESTART" ? "Failed" : "Refused", problem.message);
   if (stopSecondsLeft !== undefined) {
@@ -101,6 +102,12 @@ export async function requestRestart(
     ),
   ];
   await output.out(lines.join(""));
+  for (const name of killed) {
+    await output.note(
+      `warning: ${target.deployment}/${name} was killed, because it had not stopped within its stopTimeoutSeconds; ` +
+        "any work that it had not saved is lost",
+    );
+  }
   if (problem === undefined) return;
   const advice = problem.reason === "Exited" && !isHelpDesk(link) ? `; ${adviceAfterExit(deviceId, target)}` : "";
   throw requests.error(PROBLEM_CODES[problem.reason], problem.message + advice);

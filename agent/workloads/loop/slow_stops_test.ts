@@ -9,6 +9,8 @@ import {
   deploy,
   desire,
   idOf,
+  imageOf,
+  publish,
   reboot,
   runs,
   storyTest,
@@ -45,12 +47,17 @@ function restart(world: WorkloadWorld, more: Partial<RestartTarget> = {}) {
   return world.life.loop.restart(target, RESTART_BEGINS_WITHIN_MS, new AbortController().signal);
 }
 
+function stillStopping(seconds: number): string {
+  return `web-1 is still stopping (api may take another ${seconds} s); try again afterwards`;
+}
+
 function exportVolumes(
   world: WorkloadWorld,
   reports: VolumeReport[] = [],
   leaving = new AbortController(),
+  deployment = "web-1",
 ): Promise<void> {
-  return world.life.loop.transfers.run({ export: { deployment: "web-1", declared: [] } }, {
+  return world.life.loop.transfers.run({ export: { deployment, declared: [] } }, {
     isDryRun: false,
     signal: leaving.signal,
     report: (report) => void reports.push(report),
@@ -194,7 +201,7 @@ storyTest("a restart takes no dependency away from a container that a rollback i
   await world.clock.advance(30_000);
   const { problem } = await world.clock.advanceUntil(restart(world), 60_000);
   assertEquals(world.engine.signalled, ["web-1.api_next"]);
-  assertEquals(problem?.message, "web-1 is still stopping; try again afterwards");
+  assertMatch(problem?.message ?? "", /^web-1 is still stopping \(api may take another 27\d s\)/);
   await untilRunning(world, OLD_RUNS, 100_000);
 }, stack("1"));
 
@@ -244,13 +251,70 @@ storyTest("a restart answers early during a long stop, stays ready, and refuses 
   const shown = [...world.life.shown];
   const answer = await world.clock.advanceUntil(restart(world), 36_000);
   assertEquals(answer, { schema: 1, restarted: [], waiting: ["db", "proxy", "api"], stopSecondsLeft: TIMEOUT_S - 35 });
-  assertEquals((await restart(world)).problem?.message, "web-1 is still stopping; try again afterwards");
+  assertEquals((await restart(world)).problem?.message, stillStopping(TIMEOUT_S - 35));
   const refusal = await world.clock.advanceUntil(exportVolumes(world).catch(String), 1_000);
   assertMatch(refusal ?? "", /web-1 is still stopping/);
   await untilRunning(world, OLD_RUNS, 170_000);
   await world.clock.advance(60_000);
   assertEquals([world.life.shown, view(world)?.containers.filter(({ restarts }) => restarts)], [shown, []]);
 }, stack("1"));
+
+/** Begins a long stop of `web-1` beside a second deployment, which has a volume of its own. */
+async function stopBesideOther(world: WorkloadWorld, occasion: string): Promise<void> {
+  desireOther(world, app("other", "3", 0, { volumes: [{ type: "named", source: "own", target: "/data" }] }));
+  await world.clock.advance(WATCH_MS + 60_000);
+  delayStops(world, { api: 200 });
+  OCCASIONS[occasion]?.begin(world);
+  await world.clock.advance(10_000);
+}
+
+for (const occasion of ["a restart", "an export"]) {
+  storyTest(`the long stop of ${occasion} holds up the restarts of its own deployment only`, async (world) => {
+    await stopBesideOther(world, occasion);
+    assertEquals((await restart(world)).problem?.message, stillStopping(TIMEOUT_S - 10));
+    const answer = await world.clock.advanceUntil(restart(world, { deployment: "web-2" }), 10_000);
+    assertEquals(answer, { schema: 1, restarted: ["other"], waiting: [] });
+    assertEquals(world.engine.signalled, ["web-1.api", "web-2.other"]);
+    await untilRunning(world, [...OLD_RUNS, "other 3"].sort(), 200_000);
+  }, stack("1"));
+}
+
+storyTest("the long stop of a restart does not hold up another deployment's export", async (world) => {
+  await stopBesideOther(world, "a restart");
+  await world.clock.advanceUntil(exportVolumes(world, [], undefined, "web-2"), 10_000);
+  assertEquals(world.engine.signalled, ["web-1.api", "web-2.other"]);
+  await untilRunning(world, [...OLD_RUNS, "other 3"].sort(), 200_000);
+}, stack("1"));
+
+storyTest("a restart names the containers that it has killed at their timeout", async (world) => {
+  delayStops(world, { proxy: 40 });
+  assertEquals((await world.clock.advanceUntil(restart(world), 30_000)).killed, ["proxy"]);
+}, stack("1"));
+
+/** A workload that may migrate its data, and so is not rolled back. */
+function writer(tag: string): WorkloadContainer[] {
+  return [app("api", tag, 81, { ...volume(false), stopTimeoutSeconds: TIMEOUT_S })];
+}
+
+for (const hasImage of [true, false]) {
+  const successor = hasImage ? "its successor does" : "the old one serves until its successor has an image";
+  storyTest(`a version that is superseded during a long stop never starts, and ${successor}`, async (world) => {
+    const seen = new Set<string>();
+    world.engine.after = () => runs(world).forEach((run) => seen.add(run));
+    if (!hasImage) world.engine.registry.delete(imageOf("3"));
+    delayStops(world, { api: 200 });
+    desire(world, writer("2"));
+    await world.clock.advance(60_000);
+    desire(world, writer("3"));
+    delayStops(world, {});
+    await world.clock.advance(142_000);
+    assertEquals(runs(world), [hasImage ? "api 3" : "api 1"]);
+    publish(world);
+    await untilRunning(world, ["api 3"], 600_000);
+    await until(world, "ready");
+    assertEquals([...seen].sort(), ["api 1", "api 3"]);
+  }, writer("1"));
+}
 
 storyTest("an export copies only after a long stop, and the deployment stays ready", async (world) => {
   await world.clock.advance(WATCH_MS + 60_000);

@@ -61,9 +61,11 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
   await options.announceStop({ kind: "restart", restart: plan });
   const stopped = await stopForRestart(containers, options);
   for (const [one, error] of stopped.failures) await attempt(one, () => Promise.reject(error));
+  const killed = stopped.killed.length > 0 ? stopped.killed.map(({ name }) => name) : undefined;
   if (!isComplete(stopped)) {
     const [cause = "its agent is stopping"] = problems.values();
-    return { answer: refusal("Failed", `${cause}; the containers that have stopped will start again`), started };
+    const failure = refusal("Failed", `${cause}; the containers that have stopped will start again`);
+    return { answer: defined({ ...failure, killed }), started };
   }
   for (const one of recreates ? containersWithoutProblem() : []) {
     await attempt(one, () => removeStopped(one.container, options));
@@ -80,6 +82,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
     schema: RESTART_SCHEMA,
     restarted: containersWithoutProblem().filter(({ waits }) => !waits).map(({ name }) => name),
     waiting: containersWithoutProblem().filter(({ waits }) => waits).map(({ name }) => name),
+    killed,
     problem: message === undefined ? undefined : { reason: "Failed" as const, message: bounded(message) },
   });
   return { answer, started };

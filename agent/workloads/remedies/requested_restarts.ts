@@ -24,9 +24,11 @@ import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import type { AnnounceStop } from "../act/planned_stops.ts";
 import type { SuspendedWork } from "../act/suspended_work.ts";
 import { type ListingOptions, listOwn } from "../former_ids.ts";
+import type { KeptStop } from "../kept_workloads.ts";
 import type { PlannedDowntimes } from "../observe/planned_downtimes.ts";
 import { exitOf, planRestart, refusal, type RestartPlan, switchRefusal } from "../plan/plan_restart.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
+import { containerIn } from "../report/stop_views.ts";
 import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
 
 interface RequestedRestartsOptions extends ListingOptions {
@@ -63,7 +65,8 @@ function refusalOutcome(answer: RestartAnswer): RestartOutcome {
 
 export class RequestedRestarts {
   readonly #options: RequestedRestartsOptions;
-  #request: Request | undefined;
+  /** The requests that have not been answered, keyed by the deployment's name. */
+  readonly #requests = new Map<string, Request>();
 
   constructor(options: RequestedRestartsOptions) {
     this.#options = options;
@@ -75,12 +78,15 @@ export class RequestedRestarts {
    * restart goes on.
    */
   async ask(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
-    if (this.#request !== undefined) return refusal("Busy", "another restart is under way");
-    const switching = this.#switchRefusal(target);
-    if (switching !== undefined) return switching;
+    const { deployment } = target;
+    const busy = this.#requests.has(deployment)
+      ? refusal("Busy", `another restart of ${deployment} is under way`)
+      : this.#switchRefusal(target);
+    if (busy !== undefined) return this.#stopRefusal(target) ?? busy;
     const answered = Promise.withResolvers<RestartOutcome>();
     const taken = new AbortController();
-    const request: Request = this.#request = { target, answer: answered.resolve, taken };
+    const request: Request = { target, answer: answered.resolve, taken };
+    this.#requests.set(deployment, request);
     const ended = new AbortController();
     try {
       await pause(this.#options.clock, withinMs, AbortSignal.any([signal, taken.signal]));
@@ -91,7 +97,7 @@ export class RequestedRestarts {
       return refusal("Busy", "its agent is busy with other containers, is stopping, or cannot reach Podman");
     } finally {
       ended.abort();
-      this.#request = undefined;
+      this.#requests.delete(deployment);
     }
   }
 
@@ -103,15 +109,28 @@ export class RequestedRestarts {
       await clock.sleep(CONTAINER_LOOK_MS, ended);
     }
     const { containers, deploymentId } = request.plan;
-    const leftMs = Math.max(0, ...stops.stopsOf(deploymentId).map(({ endsAtMs }) => endsAtMs - clock.nowMs()));
     const names = containers.map(({ name }) => name);
     const answer = {
       schema: RESTART_SCHEMA,
       restarted: [],
       waiting: names,
-      stopSecondsLeft: Math.ceil(leftMs / 1_000),
+      stopSecondsLeft: Math.max(0, ...stops.stopsOf(deploymentId).map((stop) => this.#secondsLeft(stop))),
     };
     return { answer, started: new Map() };
+  }
+
+  #secondsLeft({ endsAtMs }: KeptStop): number {
+    return Math.max(0, Math.ceil((endsAtMs - this.#options.clock.nowMs()) / 1_000));
+  }
+
+  /** Names the deployment's containers that are stopping, if any. It gives durations, as the device's clock may be wrong. */
+  #stopRefusal({ deployment }: RestartTarget): RestartAnswer | undefined {
+    const { changes: { records }, stops } = this.#options;
+    const waits = [...records.values()].filter(({ name }) => name === deployment)
+      .flatMap(({ deploymentId }) => stops.stopsOf(deploymentId))
+      .map((stop) => `${containerIn(stop.slot)} may take another ${this.#secondsLeft(stop)} s`);
+    if (waits.length === 0) return undefined;
+    return refusal("Busy", `${deployment} is still stopping (${waits.join(", ")}); try again afterwards`);
   }
 
   #switchRefusal({ deployment }: RestartTarget): RestartAnswer | undefined {
@@ -153,13 +172,13 @@ export class RequestedRestarts {
   }
 
   /**
-   * Performs the restart that an administrator has requested, if one is waiting.
+   * Performs the requested restart that has waited longest, if any.
    *
    * @returns true if containers might have changed, so the caller must list them again
    */
   async tend(slots: readonly SlotPlan[], options: ApplyOptions): Promise<boolean> {
-    const request = this.#request;
-    if (request === undefined || request.taken.signal.aborted) return false;
+    const request = this.#requests.values().find(({ taken }) => !taken.signal.aborted);
+    if (request === undefined) return false;
     request.taken.abort();
     let outcome = refusalOutcome(refusal("Failed", "the agent has met an internal error"));
     try {

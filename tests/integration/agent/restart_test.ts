@@ -94,6 +94,10 @@ Deno.test("fleetctl restart", async (t) => {
     const outcomes = found.filter(({ recreate }) => recreate).map(({ outcome }) => outcome);
     assertEquals(outcomes.sort(), ["Failed", "Restarted"]);
   });
+  await t.step("warns of a container that the device has killed", async () => {
+    answer = { schema: 1, restarted: ["app"], waiting: [], killed: ["app"] };
+    await fails(`${command} d web`, 0, "web/app restarted on d", "warning: web/app was killed, because it had not");
+  });
   await t.step("says that the restart goes on if the device answers during a long stop", async () => {
     answer = { schema: 1, restarted: [], waiting: ["app"], stopSecondsLeft: 565 };
     assertEquals(
