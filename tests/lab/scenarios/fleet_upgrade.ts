@@ -48,7 +48,7 @@ const TARGETS = { allowedGroups: ["edge"], targetSelector: {} };
 const APP = {
   name: "app",
   image: APP_IMAGE,
-  command: ["/bin/sh", "-c", "echo started >>/data/starts; cat /data/starts; exec sleep 3600"],
+  command: ["/bin/sh", "-c", "echo started >>/data/starts; cat /data/starts; trap exit TERM; sleep 3600 & wait"],
   volumes: [{ type: "named", source: "data", target: "/data" }],
 };
 
