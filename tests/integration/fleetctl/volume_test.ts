@@ -186,7 +186,8 @@ Deno.test("an export that is cut off while the deployment starts keeps its whole
       await aborted(stream.ended);
     };
     const { code, err, out } = await run(`volume export d1 web -o ${file}`, undefined, interrupt.signal);
-    assertEquals([code, files(), await Deno.readFile(file)], [expected, ["web.tgz"], new Uint8Array(ARCHIVE)]);
+    const sha256 = createHash("sha256").update(await Deno.readFile(file)).digest("hex");
+    assertEquals([code, files(), sha256], [expected, ["web.tgz"], SHA256]);
     assertMatch(out, /^exported data from d1 to /);
     assertEquals(err, "fleetctl: warning: d1 has not yet said whether web is ready after the export\n");
   }
