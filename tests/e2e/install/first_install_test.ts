@@ -259,13 +259,13 @@ Deno.test("install.sh adds the units for containers to a device without them, an
     const release = await world.release("1.0.0");
     await world.addPodman();
     const earlier = await world.release("0.9.0");
-    await Deno.remove(`${earlier}/containers`, { recursive: true });
-    await world.sign(earlier);
     const units = async () =>
       Object.keys(await world.tree()).filter((path) =>
         /containers(?:-\w+)?\.s|service\.d\/|generators\/|health/.test(path)
       ).sort();
-    assertEquals([(await world.live(firstInstall(world, earlier))).err, await units()], ["", []]);
+    assertEquals((await world.live(firstInstall(world, earlier))).err, "");
+    // The oldest releases installed none of these files.
+    for (const path of await units()) await Deno.remove(world.device(path));
 
     assertEquals((await world.live(["--from", release])).err, "");
     assertEquals(await units(), [
