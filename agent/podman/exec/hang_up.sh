@@ -87,6 +87,12 @@ has_no_input() {
   [ -f "/proc/$1/fd/0" ] || [ "/proc/$1/fd/0" -ef /dev/null ] || { [ ! -d "/proc/$1/root" ] && [ $((ignored & SIGINT)) != 0 ]; }
 }
 
+# Whether the process that was read last may be a background job. A program can take SIGINT back, so SIGQUIT counts too.
+# A shell cannot, and BusyBox's shell ignores SIGQUIT even in the foreground.
+is_background() {
+  [ $((ignored & SIGINT)) != 0 ] || { [ $((ignored & SIGQUIT)) != 0 ] && ! has "$stat" '(sh)'; }
+}
+
 # Whether a process has detached itself with `nohup JOB` or `setsid JOB &`. One that still reads a pipe or a terminal has
 # not. Nor has the child of `su -c`, which has a session of its own, but runs in the foreground.
 is_detached() {
@@ -133,7 +139,7 @@ freeze() {
       pid=${path#/proc/}
       if ! read_process $pid || ! has "$above" $parent; then continue; fi
       owner=$parent
-      [ $((ignored & BACKGROUND)) = 0 ] || job_owners="$job_owners $owner"
+      ! is_background || job_owners="$job_owners $owner"
       if [ "$state" = Z ]; then
         zombies="$zombies $pid"
         [ $age -ge $REAP_WITHIN_S ] && has "$unreaped" $pid && continue
