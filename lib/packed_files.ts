@@ -97,14 +97,17 @@ export function bytesOf({ base64, content = "", gzip, target }: ContainerFile, p
   }
 }
 
-/** Finds the compressed files that no device could unpack. */
+/** Finds the compressed files that no device could unpack, and each volume's `file` that its checkout lacks. */
 export function packedFileProblems({ containers }: PodmanV0, path: string): FleetError[] {
   return containers.flatMap((container, index) => {
     try {
       const prefix = `${path}.containers[${index}].`;
       checkUnpacking(container, prefix, filesOf);
-      for (const [at, { checkout = {} }] of (container.volumes ?? []).entries()) {
-        checkUnpacking(checkout, `${prefix}volumes[${at}].checkout.`, checkoutFilesOf);
+      for (const [at, { checkout = {}, file }] of (container.volumes ?? []).entries()) {
+        const files = checkUnpacking(checkout, `${prefix}volumes[${at}].checkout.`, checkoutFilesOf);
+        if (file !== undefined && !files.some(({ target }) => target === file)) {
+          throw decodeError(`${prefix}volumes[${at}].file`, "must be the target of a file in checkout");
+        }
       }
       return [];
     } catch (error) {
@@ -114,7 +117,12 @@ export function packedFileProblems({ containers }: PodmanV0, path: string): Flee
   });
 }
 
-function checkUnpacking(holder: Parameters<typeof filesOf>[0], prefix: string, unpack: typeof filesOf): void {
-  unpack(holder, prefix);
+function checkUnpacking(
+  holder: Parameters<typeof filesOf>[0],
+  prefix: string,
+  unpack: typeof filesOf,
+): ContainerFile[] {
+  const files = unpack(holder, prefix);
   holder.files?.forEach((file, at) => bytesOf(file, `${prefix}files[${at}].gzip`));
+  return files;
 }

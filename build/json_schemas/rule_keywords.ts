@@ -52,6 +52,7 @@ const KEYWORDS: Readonly<Record<string, JsonSchema>> = {
   },
   "can have uid and gid only with type named": { if: is("type", "bind"), then: hasNone("uid", "gid") },
   "can have checkout only with type named": { if: is("type", "bind"), then: hasNone("checkout") },
+  "can have file only with checkout": { if: has("file"), then: has("checkout") },
   "must not have env together with target, mode, uid or gid": {
     if: has("env"),
     then: hasNone("target", "mode", "uid", "gid"),

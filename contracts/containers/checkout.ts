@@ -5,6 +5,7 @@
  */
 import { canonicalJson } from "../core/canonical_json.ts";
 import { type Decoded, decodeError, list, object, optional, refined } from "../core/codec.ts";
+import { defined } from "../core/defined.ts";
 import { described, keyedBy } from "../core/schema.ts";
 import { firstRepeated, mountTarget, parentsOf } from "./container_formats.ts";
 import {
@@ -56,6 +57,7 @@ export function checkTargets(files: readonly { readonly target: string }[], path
 interface Mount {
   readonly source: string;
   readonly checkout?: Checkout;
+  readonly file?: string;
   readonly uid?: number;
   readonly gid?: number;
 }
@@ -70,14 +72,14 @@ export function checkSharedCheckouts(containers: readonly { readonly volumes?: M
   const mounts = containers.flatMap(({ volumes = [] }, container) =>
     volumes.map((volume, index) => ({ volume, at: `${path}[${container}].volumes[${index}]` }))
   );
-  const textOf = ({ checkout, gid, uid }: Mount) => canonicalJson([checkout ?? null, uid ?? null, gid ?? null]);
+  const textOf = ({ checkout, file, gid, uid }: Mount) => canonicalJson(defined({ checkout, file, uid, gid }));
   for (const [source, sharers] of Map.groupBy(mounts, ({ volume }) => volume.source)) {
     const first = sharers.find(({ volume }) => volume.checkout !== undefined);
     if (first === undefined || sharers.length === 1) continue;
     const expected = textOf(first.volume);
     const other = sharers.find(({ volume }) => textOf(volume) !== expected);
     if (other === undefined) continue;
-    throw decodeError(other.at, `must have the same checkout, uid and gid as the other mounts of ${source}`);
+    throw decodeError(other.at, `must have the same checkout, file, uid and gid as the other mounts of ${source}`);
   }
 }
 

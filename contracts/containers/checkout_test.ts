@@ -1,10 +1,11 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { pure } from "../../testing/pure.ts";
-import { containerContent } from "./container_content.ts";
+import { containerContent, rollsBack } from "./container_content.ts";
 import { podmanV0 } from "./podman_workload.ts";
 
 const FILE = { target: "/a", content: "" };
 const SITE = { type: "named", source: "site", target: "/site", checkout: { files: [FILE] } };
+const SINGLE = { ...SITE, file: "/a" };
 
 function decode(...volumes: object[]) {
   const containers = volumes.map((volume, index) => ({ name: `c${index}`, image: "localhost/a:1", volumes: [volume] }));
@@ -17,8 +18,8 @@ pure("containers may share a checkout at different targets, and read-only", () =
 
 pure("all mounts of a checked-out volume must agree on its files and owner", () => {
   const { checkout: _, ...plain } = SITE;
-  const message = "volumes[0]: must have the same checkout, uid and gid as the other mounts of site";
-  for (const other of [plain, { ...SITE, checkout: {} }, { ...SITE, uid: 0 }, { ...SITE, gid: 1 }]) {
+  const message = "volumes[0]: must have the same checkout, file, uid and gid as the other mounts of site";
+  for (const other of [plain, { ...SITE, checkout: {} }, { ...SITE, uid: 0 }, { ...SITE, gid: 1 }, SINGLE]) {
     assertThrows(() => decode(SITE, other), Error, message);
     assertThrows(() => decode(other, SITE), Error, message);
   }
@@ -38,4 +39,19 @@ pure("spelling out a checkout's defaults changes no container", () => {
   const contentOf = (checkout: object) => decode({ ...SITE, checkout }).map(containerContent);
   assertEquals(contentOf({ files: [{ ...FILE, mode: "0644" }] }), contentOf({ files: [FILE] }));
   assertEquals(contentOf({ files: [] }), contentOf({}));
+});
+
+pure("a volume's file needs a checkout, and lies directly in the volume's root", () => {
+  const { checkout: _, ...plain } = SINGLE;
+  assertThrows(() => decode(plain), Error, "volumes[0]: can have file only with checkout");
+  for (const file of ["a", "/", "/.", "/..", "/a/b", "/../a", "/a:b"]) {
+    assertThrows(() => decode({ ...SITE, file }), Error, "volumes[0].file");
+  }
+  assertEquals(decode({ ...SITE, file: "/.env" })[0]?.volumes?.[0]?.file, "/.env");
+});
+
+pure("a writable file alone does not turn rollBack off, but a writable folder does", () => {
+  assertEquals(rollsBack({ containers: decode(SINGLE) }), true);
+  assertEquals(rollsBack({ containers: decode(SINGLE) }, false), false);
+  assertEquals(rollsBack({ containers: decode(SINGLE, { ...SITE, source: "other" }) }), false);
 });

@@ -24,6 +24,7 @@ export interface ContentVolume {
   readonly uid?: number;
   readonly gid?: number;
   readonly checkout?: Checkout;
+  readonly file?: string;
 }
 
 interface ContentPort {
@@ -95,7 +96,8 @@ export function containerContent(container: WorkloadContainer): ContainerContent
       source: volume.source,
       target: volume.target,
       readOnly: volume.readOnly ?? false,
-      ...defined({ uid: volume.uid, gid: volume.gid, checkout: volume.checkout && checkoutContent(volume.checkout) }),
+      ...defined({ uid: volume.uid, gid: volume.gid, file: volume.file }),
+      ...defined({ checkout: volume.checkout && checkoutContent(volume.checkout) }),
     })),
     restartPolicy: container.restartPolicy ?? "always",
     stopTimeoutS: container.stopTimeoutSeconds ?? CONTAINER_STOP_DEFAULT_S,
@@ -193,11 +195,13 @@ function contentsText({ containers }: PodmanV0): string {
 
 /**
  * Whether a device rolls back a workload that keeps crashing soon after a change. By default it does not if the workload
- * writes to a volume, because the previous program may not read data that the new one has migrated.
+ * writes to a volume, because the previous program may not read data that the new one has migrated. A single file
+ * does not count, because it rarely holds such data, and many Compose files leave their configuration writable.
  */
 export function rollsBack(
   { containers }: { readonly containers: readonly WorkloadContainer[] },
   rollBack?: boolean,
 ): boolean {
-  return rollBack ?? containers.every(({ volumes = [] }) => volumes.every(({ readOnly }) => readOnly));
+  return rollBack ??
+    containers.every(({ volumes = [] }) => volumes.every(({ file, readOnly }) => readOnly || file !== undefined));
 }

@@ -32,10 +32,11 @@ export const containerPath = text({
 export const NO_DOT_SEGMENTS = { rule: "!self.matches('/[.][.]?(/|$)')", message: "must not contain . or .. segments" };
 
 /**
- * The pattern of a path without `.` and `..` segments. A pattern is used instead of a CEL rule, because the Kubernetes
- * API server multiplies a rule's cost by the size limits of all enclosing lists.
+ * The pattern of a path's segment other than `.` and `..`. A pattern is used instead of a CEL rule, because the
+ * Kubernetes API server multiplies a rule's cost by the size limits of all enclosing lists.
  */
-const SEGMENTS = String.raw`(?:/\.*[^\u0000-\u001f\u007f:,/.][^\u0000-\u001f\u007f:,/]*)+`;
+const SEGMENT = String.raw`/\.*[^\u0000-\u001f\u007f:,/.][^\u0000-\u001f\u007f:,/]*`;
+const SEGMENTS = `(?:${SEGMENT})+`;
 
 /**
  * Decodes the target of a mount. Only the canonical spelling is accepted, so that two paths can be compared as text.
@@ -44,6 +45,13 @@ export const mountTarget = text({
   what: "an absolute path without a final slash, . or .. segments, colons and commas",
   maxChars: VOLUME_PATH_MAX_CHARS,
   pattern: new RegExp(`^${SEGMENTS}$`),
+});
+
+/** Decodes the path of a file that lies directly in a volume's root. No folder, and so no link, can lead to it. */
+export const fileInRoot = text({
+  what: "a slash and a file's name, without colons and commas",
+  maxChars: VOLUME_PATH_MAX_CHARS,
+  pattern: new RegExp(`^${SEGMENT}$`),
 });
 
 /** Like {@link SEGMENTS}, but allows colons, which every link in a `by-path` folder has. */

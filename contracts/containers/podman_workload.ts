@@ -25,7 +25,14 @@ import {
   CONTAINER_RULES,
   DEPENDENCY_RULE,
 } from "./container_conflicts.ts";
-import { containerName, containerPath, environmentName, firstRepeated, NO_DOT_SEGMENTS } from "./container_formats.ts";
+import {
+  containerName,
+  containerPath,
+  environmentName,
+  fileInRoot,
+  firstRepeated,
+  NO_DOT_SEGMENTS,
+} from "./container_formats.ts";
 import { usedSecret } from "./container_secret.ts";
 import { CONTAINER_SETTINGS, OWNER_ID_MAX } from "./container_settings.ts";
 import { labels } from "../core/formats.ts";
@@ -114,13 +121,18 @@ const volumeShape = object({
   gid: described("The group of those folders. Default 0 if there is a uid.", optional(integer(0, OWNER_ID_MAX))),
   checkout: described(
     "Files to write into a named volume, which then hides the image's files. Programs may replace them. All mounts " +
-      "of the volume in a deployment need the same checkout, uid and gid.",
+      "of the volume in a deployment need the same checkout, file, uid and gid.",
     optional(checkout),
+  ),
+  file: described(
+    "Mounts only this file of the checkout, such as /acme.json. Programs can write to it, but cannot replace it.",
+    optional(fileInRoot),
   ),
 });
 
 const OWNER_NEEDS_NAMED = "can have uid and gid only with type named";
 const CHECKOUT_NEEDS_NAMED = "can have checkout only with type named";
+const FILE_NEEDS_CHECKOUT = "can have file only with checkout";
 
 /** Decodes a volume: an existing path on the device (`bind`), or a named volume, created on demand. */
 export const volume: Decoder<Volume> = withRules(
@@ -129,6 +141,7 @@ export const volume: Decoder<Volume> = withRules(
     decode(value.source, path === "" ? "source" : `${path}.source`);
     if (value.type === "bind" && (value.uid ?? value.gid) !== undefined) throw decodeError(path, OWNER_NEEDS_NAMED);
     if (value.type === "bind" && value.checkout !== undefined) throw decodeError(path, CHECKOUT_NEEDS_NAMED);
+    if (value.file !== undefined && value.checkout === undefined) throw decodeError(path, FILE_NEEDS_CHECKOUT);
     return value;
   }),
   {
@@ -137,6 +150,7 @@ export const volume: Decoder<Volume> = withRules(
   },
   { rule: "self.type != 'bind' || !has(self.uid) && !has(self.gid)", message: OWNER_NEEDS_NAMED },
   { rule: "self.type != 'bind' || !has(self.checkout)", message: CHECKOUT_NEEDS_NAMED },
+  { rule: "!has(self.file) || has(self.checkout)", message: FILE_NEEDS_CHECKOUT },
 );
 /** A container's volume. */
 export type Volume = {
@@ -156,6 +170,7 @@ export type Volume = {
     }[];
     readonly packedFiles?: string;
   };
+  readonly file?: string;
 };
 
 const addressText = text({ what: "an IP address", maxChars: 45, pattern: /^[0-9A-Fa-f.:]+$/ });

@@ -99,6 +99,7 @@ const CONTAINER_FIELDS: FieldSchemas<WorkloadContainer> = {
       files: { target: 6, content: 6, base64: 6, gzip: 6, mode: 6 },
       packedFiles: 6,
     },
+    file: 7,
   },
   user: 1,
   networkMode: 1,

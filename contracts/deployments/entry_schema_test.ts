@@ -42,6 +42,7 @@ pure("an entry requires the oldest agent that supports all its fields", () => {
   assertEquals([schemaOf({ init: false }), schemaOf({ init: true })], [1, 6]);
   for (const checkout of [{}, { files: [] }, { packedFiles: "AAAA" }, { files: [{ target: "/a", content: "" }] }]) {
     assertEquals(schemaOf({ volumes: [{ type: "named", source: "a", target: "/a", checkout }] }), 6);
+    assertEquals(schemaOf({ volumes: [{ type: "named", source: "a", target: "/a", checkout, file: "/a" }] }), 7);
   }
 });
 

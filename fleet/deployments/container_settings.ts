@@ -58,8 +58,9 @@ function settingsOf(container: WorkloadContainer): Field[] {
   ];
 }
 
-function checkoutText({ checkout, source, target }: Volume): string[] {
-  return checkout === undefined ? [] : [`${source} at ${target} with ${filesText(checkout) ?? "no files"}`];
+function checkoutText({ checkout, file, source, target }: Volume): string[] {
+  if (checkout === undefined) return [];
+  return [`${source} at ${target} with ${file === undefined ? "" : "only "}${filesText(checkout) ?? "no files"}`];
 }
 
 function filesText(holder: Pick<WorkloadContainer, "files" | "packedFiles">): string | undefined {

@@ -18,7 +18,10 @@ Deno.test("a description shows a container's settings, and of its files only nam
         "Files",
         "/etc/broker/acl (8 B), /etc/broker/broker.conf (14 B), /etc/broker/.key (4 B), /etc/broker/large (9 B)",
       ],
-      ["Checkouts", "rules at /rules with /more.rules (5 B), /main.rules (6 B), /bin/check (4 B), /large (9 B)"],
+      [
+        "Checkouts",
+        "rules at /rules with /more.rules (5 B), /main.rules (6 B), /bin/check (4 B), /large (9 B); state at /etc/broker/state.json with only /state.json (2 B)",
+      ],
       ["Secrets", "password as /etc/broker/password"],
       ["Hardware", "/dev/serial/by-id/usb-Radio_1.0-if00 as /dev/ttyACM0, /dev/bus/usb"],
       ["From the device", "SITE=label example.com/site"],
@@ -61,4 +64,15 @@ Deno.test("apply refuses a checkout's packed files that have an owner, or are th
     "podmanV0.containers[1].volumes[0].checkout.packedFiles: gives /b a uid or gid; set them on the volume",
     "podmanV0.containers[2].volumes[0].checkout.packedFiles: has /lib, which is the folder of another file too",
   ]);
+});
+
+Deno.test("apply refuses a volume's file that its checkout lacks, whether packed or not", () => {
+  const files = [{ target: "/a", content: "" }];
+  for (const checkout of [{ files }, { packedFiles: packFiles(files) }]) {
+    const containers = ["/a", "/b"]
+      .map((file) => ({ ...plain, volumes: [{ type: "named" as const, source: "a", target: "/a", checkout, file }] }));
+    assertEquals(packedFileProblems({ containers }, "podmanV0").map(({ message }) => message), [
+      "podmanV0.containers[1].volumes[0].file: must be the target of a file in checkout",
+    ]);
+  }
 });

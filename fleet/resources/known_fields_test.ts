@@ -27,6 +27,8 @@ Deno.test("unknownField() names the part of a workload that needs a newer entry 
   assertEquals([5, 6, 7].map((schema) => find({ init: true }, schema)), [`${container}.init`, undefined, undefined]);
   assertEquals(find({ init: false }, 5), undefined);
   assertEquals(find({ volumes: [siteWith({})] }, 5), `${container}.volumes[0].checkout`);
+  const single = { volumes: [{ ...siteWith({ "/a": "" }), file: "/a" }] };
+  assertEquals([6, 7].map((schema) => find(single, schema)), [`${container}.volumes[0].file`, undefined]);
   assertEquals(find({ devices: [{ source: "/dev/a:b" }] }, 4), `${container}.devices[0].source`);
 });
 

@@ -170,6 +170,7 @@ export const BAD: readonly Changes[] = [
   ["FleetDeployment", `${APP}.volumes.0.source`, ["data", "/a/../b", "/a:b"]],
   ["FleetDeployment", `${APP}.volumes.0.uid`, [1]],
   ["FleetDeployment", `${APP}.volumes.0.checkout`, [{}]],
+  ["FleetDeployment", `${APP}.volumes.1.file`, ["/a", "/a/b"]],
   ["FleetDeployment", `${APP}.files`, [[{ target: "/a", content: "", gzip: "AAAA" }]]],
   ["FleetDeployment", `${APP}.volumes.1.source`, ["/data"]],
   ["FleetDeployment", `${APP}.volumes.1.target`, ["/etc/shop", "/a/."]],

@@ -30,6 +30,12 @@ export const STACK_CONTAINER: WorkloadContainer = {
       ],
       packedFiles: packFiles([{ target: "/more.rules", content: "deny\n" }]),
     },
+  }, {
+    type: "named",
+    source: "state",
+    target: "/etc/broker/state.json",
+    checkout: { files: [{ target: "/state.json", content: "{}" }] },
+    file: "/state.json",
   }],
   packedFiles: packFiles([{ target: "/etc/broker/acl", content: "topic #\n" }]),
   devices: [{ source: "/dev/serial/by-id/usb-Radio_1.0-if00", target: "/dev/ttyACM0" }, { source: "/dev/bus/usb" }],
@@ -56,6 +62,7 @@ export function neededByRule(path: string): string[] {
     "sharedNetwork",
     ...contents,
     ...contents.map((one) => `volumes[].checkout.${one}`),
+    "volumes[].checkout",
     "deviceEnv.SITE.label",
   ];
   return members.map((member) => `${path}containers[].${member}`);

@@ -74,7 +74,7 @@ Deno.test("specGenerator() hands every field to Podman, except those that the ag
   const request = (container: WorkloadContainer) =>
     specGenerator(containerSpec(container, owner, container.name), { size: 65_536 });
   const appliedByAgent =
-    /^(?:dependsOn|deviceEnv|files|healthCheck\.restart|packedFiles|pullPolicy|volumes\.checkout)(?:\.|$)/;
+    /^(?:dependsOn|deviceEnv|files|healthCheck\.restart|packedFiles|pullPolicy|volumes\.(?:checkout|file))(?:\.|$)/;
   const dropped = fieldsIgnoredBy(request).filter((field) => !appliedByAgent.test(field));
   assertEquals(dropped, [], "add the new field to specGenerator(), or Podman never gets it");
 });

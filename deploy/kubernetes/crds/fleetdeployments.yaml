@@ -254,7 +254,7 @@ spec:
                           volumes:
                             description: What to mount, each at its own target. Up to 64 items. Source must be an absolute path for type bind, and a
                               volume name for type named. Can have uid and gid only with type named. Can have checkout
-                              only with type named.
+                              only with type named. Can have file only with checkout.
                             type: array
                             maxItems: 64
                             x-kubernetes-list-type: map
@@ -273,6 +273,8 @@ spec:
                                   message: can have uid and gid only with type named
                                 - rule: self.type != 'bind' || !has(self.checkout)
                                   message: can have checkout only with type named
+                                - rule: "!has(self.file) || has(self.checkout)"
+                                  message: can have file only with checkout
                               properties:
                                 type:
                                   description: "'bind' mounts an existing path of the device. A 'named' volume is created on demand, and never removed."
@@ -318,7 +320,7 @@ spec:
                                   maximum: 65535
                                 checkout:
                                   description: Files to write into a named volume, which then hides the image's files. Programs may replace them. All
-                                    mounts of the volume in a deployment need the same checkout, uid and gid.
+                                    mounts of the volume in a deployment need the same checkout, file, uid and gid.
                                   type: object
                                   properties:
                                     files:
@@ -381,6 +383,13 @@ spec:
                                       x-kubernetes-validations:
                                         - rule: size(self) % 4 == 0
                                           message: must have a length that is a multiple of 4
+                                file:
+                                  description: Mounts only this file of the checkout, such as /acme.json. Programs can write to it, but cannot replace it.
+                                    A slash and a file's name, without colons and commas, up to 1024 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 1024
+                                  pattern: ^\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*$
                           user:
                             description: The user to run as, by name or number. Defaults to the image's. A user or user:group, up to 65 characters.
                             type: string
