@@ -10,7 +10,8 @@
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/core/codec.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
-import { type ServerMove, serverMove } from "../../contracts/devices/server_move.ts";
+import { serverSettings } from "../../contracts/devices/resume_mark.ts";
+import type { ServerMove } from "../../contracts/devices/server_move.ts";
 import type { Endpoints } from "../../lib/bus/nats_settings.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -114,5 +115,5 @@ export class MoveFollower {
 
 async function readMove(bucket: KvBucket): Promise<ServerMove | null> {
   const entry = await bucket.get(SERVER_MOVE_KEY);
-  return entry === null ? null : decodeBytes(serverMove, entry.value, documentMaxBytes(bucket.name));
+  return entry && (decodeBytes(serverSettings, entry.value, documentMaxBytes(bucket.name)).move ?? null);
 }

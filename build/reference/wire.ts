@@ -12,6 +12,7 @@ import * as deployments from "../../contracts/deployments/fleet_deployment.ts";
 import { deviceGroups, deviceInfo, heartbeat, meteringOrder } from "../../contracts/devices/device.ts";
 import { inventory } from "../../contracts/devices/inventory.ts";
 import { packageList, packageListDigest } from "../../contracts/devices/package_list.ts";
+import { resumeMark } from "../../contracts/devices/resume_mark.ts";
 import { serverMove } from "../../contracts/devices/server_move.ts";
 import { restartAnswer, restartRequest } from "../../contracts/history/restart.ts";
 import { joinFile } from "../../contracts/membership/joining.ts";
@@ -37,6 +38,7 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   DeviceGroups: deviceGroups,
   MeteringOrder: meteringOrder,
   ServerMove: serverMove,
+  ResumeMark: resumeMark,
   AgentUpgradeAttempt: upgrades.agentUpgradeAttempt,
   AgentUpgradeStatus: upgrades.agentUpgradeStatus,
   SelfTestReport: upgrades.selfTestReport,

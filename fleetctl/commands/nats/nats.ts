@@ -12,6 +12,7 @@ import { RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";
 import { isWebSocketUrl } from "../../../contracts/devices/server_url.ts";
 import { readActiveStore } from "../../../fleet/access/open_store.ts";
 import { recordResume } from "../../../fleet/access/resume_record.ts";
+import { leaveResumeMark } from "../../../fleet/access/server_settings.ts";
 import { EMBEDDED_STORE } from "../../../fleet/ports/resource_store.ts";
 import { recordRestore } from "../../../fleet/schedules/past_ticks.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
@@ -261,6 +262,10 @@ async function resumeCommand(
     const risks = "a schedule may repeat a tick from before the restore, and a newer device may get an older version";
     await note(terminal, `warning: ${risks}: ${errorText(error)}`);
   }
+  // Devices cannot read a bucket that an earlier release has not set up, and so they wait for no mark in it.
+  await new NatsBus(core).bucket(BUCKETS.settings).then(leaveResumeMark, (error) => {
+    if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
+  });
   await endRestoreHold(core);
   await terminal.out("The operators resume within seconds\n");
 }

@@ -5,14 +5,15 @@
  */
 import { X509Certificate } from "node:crypto";
 import { type Command, Option } from "commander";
-import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../../contracts/buckets.ts";
+import { BUCKETS } from "../../../contracts/buckets.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import type { DeviceInfo } from "../../../contracts/devices/device.ts";
 import { blockedMessage } from "../../../contracts/devices/device_blockers.ts";
 import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import { MOVE_AUTHORITIES_MAX, type ServerMove, serverMove } from "../../../contracts/devices/server_move.ts";
+import { readServerSettings, writeServerSettings } from "../../../fleet/access/server_settings.ts";
 import { counted, joined, someNames } from "../../../fleet/display/format.ts";
-import { decodeEntry, type FleetAccess, reportedValue } from "../../../fleet/ports/fleet_access.ts";
+import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { connectBus } from "../../../lib/bus/client/connect.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
@@ -126,16 +127,14 @@ async function moveCommand(core: BusCore, change: Change, options: MoveOptions, 
   const bus = new NatsBus(core);
   using fleet = await runner.fleetOn(core);
   const bucket = await openSettingsBucket(bus);
-  const entry = await bucket.get(SERVER_MOVE_KEY);
-  const before = reportedValue(decodeEntry(entry, serverMove, documentMaxBytes(bucket.name)));
+  const stored = await readServerSettings(bucket);
+  const before = stored.move;
   // The addresses and CAs from the previous `nats move` are kept unless this command replaces them, because some
   // devices may not have received them yet.
   const carried = defined({ servers: before?.servers, authorities: before?.authorities });
-  const store = async (next: Change) => {
-    const bytes = new TextEncoder().encode(JSON.stringify(documentOf(next, before, fleet.nowMs())));
-    const { ok } =
-      await (entry ? bucket.update(SERVER_MOVE_KEY, bytes, entry.revision) : bucket.create(SERVER_MOVE_KEY, bytes));
-    if (!ok) throw new FleetError("Cannot move: someone else has just changed the move", { code: "E_CONFLICT" });
+  const store = async (next: Change | undefined) => {
+    if (await writeServerSettings(bucket, { ...stored, move: next && documentOf(next, before, fleet.nowMs()) })) return;
+    throw new FleetError("Cannot move: someone else has just changed the move", { code: "E_CONFLICT" });
   };
   if (Object.keys(change).length > 0) {
     await warnOfUnreachable({ ...carried, ...change }, core, terminal);
@@ -145,9 +144,9 @@ async function moveCommand(core: BusCore, change: Change, options: MoveOptions, 
       "Devices try it within 30 minutes, metered ones within 6 hours. 'fleetctl nats move' counts them\n",
     );
   }
-  if (options.cancel && entry !== null) {
+  if (options.cancel && before !== undefined) {
     if (options.dryRun) return await terminal.out("The move would be canceled (dry run)\n");
-    await bucket.delete(SERVER_MOVE_KEY);
+    await store(undefined);
     return await terminal.out("The move is canceled. Devices that have moved keep what they have adopted\n");
   }
   if (before === undefined) {

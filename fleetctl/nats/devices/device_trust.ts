@@ -8,14 +8,10 @@
  *
  * @module
  */
-import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../../contracts/buckets.ts";
-import {
-  authorityDigest,
-  type ServerMove,
-  serverMove,
-  type ServerTrust,
-} from "../../../contracts/devices/server_move.ts";
-import { decodeEntry, type FleetAccess, reportedValue } from "../../../fleet/ports/fleet_access.ts";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import { authorityDigest, type ServerMove, type ServerTrust } from "../../../contracts/devices/server_move.ts";
+import { readServerSettings } from "../../../fleet/access/server_settings.ts";
+import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 import { type MovingDevice, readMovingDevices } from "./moving_devices.ts";
 
@@ -57,8 +53,7 @@ function currentTrust(device: MovingDevice): ServerTrust {
  * @param enrolled The ids of devices that were given credentials. They are included even if they have never connected
  */
 export async function readFleetTrust(bus: Bus, fleet: FleetAccess, enrolled: readonly string[]): Promise<FleetTrust> {
-  const entry = await (await bus.bucket(BUCKETS.settings)).get(SERVER_MOVE_KEY);
-  const move = reportedValue(decodeEntry(entry, serverMove, documentMaxBytes(BUCKETS.settings)));
+  const { move } = await readServerSettings(await bus.bucket(BUCKETS.settings));
   const devices = await readMovingDevices(bus, fleet, enrolled);
   return {
     devices: new Map(devices.entries().map(([id, device]) => [id, trustOf(device, move)])),
