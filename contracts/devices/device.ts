@@ -144,6 +144,8 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   serverMove: optional(integer(0)),
   serverTrust: optional(serverTrust),
   metered: optional(flag),
+  accepted: optional(integer(0)),
+  serverWentBack: optional(flag),
   step: oneOf(READINESS_STEPS),
   blocked: optional(detail),
   bootId: shortText,
@@ -225,6 +227,10 @@ export type DeviceInfo = {
   };
   /** Whether the agent treats its link as metered; absent for older agents, which cannot. */
   readonly metered?: boolean;
+  /** A count that rises with each change, upgrade and task that the agent accepts. Absent before 0.6. */
+  readonly accepted?: number;
+  /** Whether the server has gone back in time. The agent then accepts nothing, and leaves `accepted` as it found it. */
+  readonly serverWentBack?: boolean;
   /** The agent's current startup step; `ready` after READY. */
   readonly step: ReadinessStep;
   /** What is blocking the startup step, if anything. */

@@ -23,6 +23,7 @@ export const BLOCKED_CAUSES = [
   "updater's journal",
   "move",
   "network",
+  "server-went-back",
 ] as const;
 export type BlockedCause = (typeof BLOCKED_CAUSES)[number];
 

@@ -38,6 +38,8 @@ pure("a device info validates every field", () => {
     serverMove: 1,
     serverTrust: { caFile: false, authorities: ["0123456789abcdef"] },
     metered: true,
+    accepted: 3,
+    serverWentBack: true,
     updater,
     hold: { reason: "disk", until: info.updatedAt },
   });

@@ -68,6 +68,8 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
     serverMove: is(0),
     serverTrust: is(undefined),
     metered: is(false),
+    accepted: (count = 0) => assert(count >= 1),
+    serverWentBack: is(undefined),
     workloads: (workloads) =>
       check(workloads, {
         enabled: is(true),

@@ -1,0 +1,51 @@
+/**
+ * How a device knows that its server has gone back in time, as after a return to a snapshot of the server's disk.
+ *
+ * The agent counts the changes, upgrades and tasks that it accepts. It publishes the count in its device info, which
+ * nobody else writes, and saves the count that the server has acknowledged. A server with a lower count has gone back.
+ * The generation of the desired state cannot tell this, because every write of the operator renews it.
+ *
+ * @module
+ */
+import type { DeviceInfo } from "./device.ts";
+
+/** A device info as the server has stored it. */
+export interface StoredInfo extends Pick<DeviceInfo, "accepted" | "updatedAt"> {
+  readonly revision: number;
+}
+
+/** The newest count that the server has certainly written to its disk, and the device info that had it. */
+export interface AcknowledgedInfo extends StoredInfo {
+  readonly accepted: number;
+}
+
+/**
+ * Whether the server's device info is older than one that the server has acknowledged. Unless a resume has happened
+ * since (see `isNewResume`), the device must then accept nothing from that server.
+ *
+ * @param stored Null if the server has none. That proves nothing, and such a server has nothing old to offer either
+ * @param acknowledged Undefined on a new device
+ */
+export function hasServerGoneBack(stored: StoredInfo | null, acknowledged: AcknowledgedInfo | undefined): boolean {
+  if (stored === null || acknowledged === undefined) return false;
+  if (stored.accepted !== undefined) return stored.accepted < acknowledged.accepted;
+  // An agent of 0.5 has written this document, either before the device's upgrade or after a rollback. Revisions start
+  // over in a new bucket, and the device's clock can be wrong, so both must say that the document is the older one.
+  return stored.revision < acknowledged.revision && Date.parse(stored.updatedAt) < Date.parse(acknowledged.updatedAt);
+}
+
+/**
+ * The count that a device publishes to a server that it follows. It is never below the server's, which may come from
+ * before a reinstall. If the server has lost the acknowledged count, the device counts on, so that the new
+ * acknowledgement replaces the old one.
+ *
+ * @param own The agent's count so far
+ */
+export function nextAcceptedCount(
+  own: number,
+  stored: StoredInfo | null,
+  acknowledged: AcknowledgedInfo | undefined,
+): number {
+  const [onServer, saved] = [stored?.accepted ?? 0, acknowledged?.accepted ?? 0];
+  return Math.max(own, onServer, onServer < saved ? saved + 1 : 1);
+}
