@@ -16,7 +16,7 @@ import { type FleetError, isFleetError } from "../contracts/core/errors.ts";
 import type { PodmanV0, WorkloadContainer } from "../contracts/containers/podman_workload.ts";
 
 /** Maximum size of the unpacked list as JSON, in bytes. */
-const UNPACKED_FILES_MAX_BYTES = 1_024 * 1_024;
+export const UNPACKED_FILES_MAX_BYTES = 1_024 * 1_024;
 
 export type ContainerFile = NonNullable<WorkloadContainer["files"]>[number];
 

@@ -49,6 +49,14 @@ export class Budget {
     this.spend({ sizeBytes: Math.max(content.length, FILE_MIN_BYTES) });
   }
 
+  /**
+   * Counts the compression of one mounted file. Its full size does not count, or a folder of photos would exceed the
+   * project's limit, which no waiver lifts.
+   */
+  spendOnCompression(): void {
+    this.spend({ sizeBytes: FILE_MIN_BYTES });
+  }
+
   /** Counts a text towards the project's size limit, and returns the text. */
   spendOnText<T extends string | undefined>(text: T): T {
     this.spend({ sizeBytes: text?.length ?? 0 });

@@ -3,13 +3,12 @@ import { filesOf } from "../../lib/packed_files.ts";
 import { convert, converted, noted, web } from "../../testing/fleetctl/compose_projects.ts";
 import { EXIT } from "../errors.ts";
 
-const KEY = "x-harmony-fleet: {checkout: true}\n";
 const other = (keys: string) => `  other: {image: a, ${keys}}`;
 
-Deno.test("from-compose makes a checkout of each project folder, under the name that its volume has without one", async () => {
+Deno.test("from-compose makes a checkout of each project folder, with or without the key checkout", async () => {
   const compose = web(`volumes: ["./conf.d:/etc/conf.d:ro", "./data:/data", "./new:/new", "./empty:/empty:ro"]`);
   const files = { "conf.d/shop.conf": "shop", "data/bin/run.sh": "exit", "data/none": "", "empty/.gitkeep": "" };
-  const { first } = await converted(KEY + compose, files);
+  const { first } = await converted(compose, files);
   const dataFiles = [{ target: "/bin/run.sh", mode: "0755", content: "exit" }, { target: "/none", content: "" }];
   assertEquals(first.volumes, [
     {
@@ -24,17 +23,12 @@ Deno.test("from-compose makes a checkout of each project folder, under the name 
     { type: "named", source: "shop_folder_empty", target: "/empty", readOnly: true, checkout: {} },
   ]);
   assertEquals(first.files, undefined);
-  const plain = await converted(compose, files);
-  assertEquals(plain.first.volumes?.map(({ source }) => source), ["shop_folder_data", "shop_folder_new"]);
-  assertEquals(
-    await converted(`x-harmony-fleet: {checkout: false}\n${compose}`, files).then(({ first }) => first),
-    plain.first,
-  );
+  assertEquals((await converted(`x-harmony-fleet: {checkout: true}\n${compose}`, files)).first, first);
 });
 
 Deno.test("from-compose keeps single files and configs as mounts, also inside a checkout", async () => {
   const { first } = await converted(
-    KEY + web(
+    web(
       `volumes: ["./app:/app", "./site.ini:/app/app.ini:ro", "./motd:/etc/motd:ro"], configs: [{source: c, target: /app/c}]`,
       "configs: {c: {content: config}}",
     ),
@@ -46,7 +40,7 @@ Deno.test("from-compose keeps single files and configs as mounts, also inside a 
 
 Deno.test("from-compose gives all sharers of a folder one checkout, with every file that one of them can see", async () => {
   const { first, others: [second] } = await converted(
-    KEY + web(
+    web(
       `volumes: ["./app:/app", "./own:/app/conf", /app/modules], tmpfs: /app/run`,
       other(`volumes: ["./app:/srv:ro", /srv/modules/big], tmpfs: /srv/run`),
     ),
@@ -59,7 +53,7 @@ Deno.test("from-compose gives all sharers of a folder one checkout, with every f
 
 Deno.test("from-compose gives a checkout to its writer, also in the mounts of its readers", async () => {
   const compose = (user: string) =>
-    KEY + web(`user: ${user}, volumes: ["./www:/in:ro"]`, other(`user: "1000:70", volumes: ["./www:/out"]`));
+    web(`user: ${user}, volumes: ["./www:/in:ro"]`, other(`user: "1000:70", volumes: ["./www:/out"]`));
   const { first, others } = await converted(compose("101"), { "www/index": "a" });
   const mounts = [first, ...others].flatMap(({ volumes = [] }) => volumes);
   assertEquals(mounts.map(({ gid, readOnly, uid }) => [uid, gid, readOnly]), [[1000, 70, true], [1000, 70, undefined]]);
@@ -71,7 +65,7 @@ Deno.test("from-compose gives a checkout to its writer, also in the mounts of it
 Deno.test("from-compose packs a shared checkout alike for all sharers", async () => {
   const content = "channel = 1\n".repeat(1_000);
   const files = Object.fromEntries(Array.from({ length: 8 }, (_, index) => [`conf/${index}`, content]));
-  const { first, others } = await converted(KEY + web("volumes: [./conf:/a]", other("volumes: [./conf:/b]")), files);
+  const { first, others } = await converted(web("volumes: [./conf:/a]", other("volumes: [./conf:/b]")), files);
   const checkout = first.volumes?.[0]?.checkout ?? {};
   assertEquals([checkout.files, filesOf(checkout).length, filesOf(checkout)[0]], [undefined, 8, {
     target: "/0",
@@ -81,41 +75,33 @@ Deno.test("from-compose packs a shared checkout alike for all sharers", async ()
 });
 
 Deno.test("from-compose refuses two checkouts whose volumes would have one name, even with a waiver", async () => {
-  const compose = KEY + web(`volumes: ["./a/b:/one:ro", "./a_b:/two:ro"]`);
+  const compose = web(`volumes: ["./a/b:/one:ro", "./a_b:/two:ro"]`);
   const { code, err } = await convert(compose, { "a/b/x": "", "a_b/y": "" }, "--waive volumes");
   assertStringIncludes(err, "error: services.web.volumes[1]: ./a_b and ./a/b would share the volume shop_folder_a_b");
   assertEquals(code, EXIT.badDocument);
 });
 
-Deno.test("from-compose recommends checkouts, and warns a deployment that runs without them", async () => {
-  const { err } = await converted(web("volumes: [./data:/data]"), { "data/flows.json": "[]" });
-  for (
-    const words of ["x-harmony-fleet: {checkout: true}", "first copy out", "existing volume keeps the image's files"]
-  ) {
-    assertEquals(noted(err, words), ["web: ./data at /data"]);
-  }
-});
-
-Deno.test("from-compose does not note for a checkout what holds only for mounted files", async () => {
+Deno.test("from-compose notes only the volume and the edits of a checkout, even with read_only", async () => {
   const keys = `read_only: true, entrypoint: /data/run.sh, healthcheck: {test: ok}, volumes: [./data:/data]`;
   const { err, first } = await converted(
-    KEY + web(keys, other(`restart: always, healthcheck: {test: ok}, volumes: ["./data:/in:ro"]`)),
+    web(keys, other(`restart: always, healthcheck: {test: ok}, volumes: ["./data:/in:ro"]`)),
     { "data/run.sh": "#!/bin/sh\n" },
   );
-  assertEquals(noted(err, "lasts until you ship a change to that file"), ["web: ./data"]);
+  assertEquals(noted(err, "lasts until you ship a change to the same file"), ["web: ./data"]);
   assertEquals(noted(err, "without Docker's data"), ["web, other: ./data becomes shop_folder_data"]);
   assertEquals([err.match(/^note: /gm)?.length, first.entrypoint], [2, ["/data/run.sh"]]);
 });
 
-Deno.test("from-compose still checks the files of a checkout for passwords", async () => {
-  const { err } = await converted(KEY + web(`volumes: ["./conf:/conf:ro"]`), { "conf/app.ini": "password = a" });
+Deno.test("from-compose checks the files of a checkout for passwords", async () => {
+  const { err } = await converted(web(`volumes: ["./conf:/conf:ro"]`), { "conf/app.ini": "password = a" });
   assertEquals(noted(err, "seem to hold a password"), ["web: /conf/app.ini"]);
 });
 
-Deno.test("from-compose names a checkout key that is mistyped or misplaced", async () => {
+Deno.test("from-compose names a checkout key that is false, mistyped or misplaced", async () => {
   for (
     const [compose, message] of [
       [`x-harmony-fleet: {checkout: all}\n${web("")}`, "x-harmony-fleet.checkout: must be true or false"],
+      [`x-harmony-fleet: {checkout: false}\n${web("")}`, "remove the key, and to add files beside an image's own"],
       [`x-harmony-fleet: {checkouts: true}\n${web("")}`, "is not a known key; use checkout"],
       [`x-harmony-fleet:\ncheckout: true\n${web("")}`, "checkout: belongs under x-harmony-fleet; indent it there"],
       [web("x-harmony-fleet: {checkout: true}"), "belongs under x-harmony-fleet at the top level"],
@@ -136,11 +122,10 @@ Deno.test("from-compose ships the placeholder of a checkout's subfolder that has
     "app/data/deep/.keep": "",
     "app/log/.gitignore": "*",
   };
-  const { containers: [first], err } = await convert(KEY + compose, files, "", (dir) => Deno.mkdir(`${dir}/app/bare`));
+  const { containers: [first], err } = await convert(compose, files, "", (dir) => Deno.mkdir(`${dir}/app/bare`));
   const targets = first?.volumes?.[0]?.checkout?.files?.map(({ target }) => target);
   assertEquals(targets, ["/conf/a", "/data/deep/.keep", "/log/.gitignore"]);
   assertEquals(noted(err, "put a file .gitkeep"), ["web: app/bare"]);
-  assertEquals((await converted(compose, files)).first.files?.map(({ target }) => target), ["/app/conf/a"]);
 });
 
 Deno.test("from-compose says what a waiver for too many files leaves of a checkout", async () => {
@@ -153,7 +138,7 @@ Deno.test("from-compose says what a waiver for too many files leaves of a checko
   ) {
     const names = ["app/.cache/.gitkeep", ...Array.from({ length: count }, (_, index) => `app/${index}`)];
     const files = Object.fromEntries(names.map((name) => [name, ""]));
-    const { err, first } = await converted(KEY + web("volumes: [./app:/app]"), files, "--waive volumes");
+    const { err, first } = await converted(web("volumes: [./app:/app]"), files, "--waive volumes");
     assertEquals(filesOf(first.volumes?.[0]?.checkout ?? {}).length, shipped);
     assertStringIncludes(err, effect);
   }

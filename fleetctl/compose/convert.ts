@@ -6,19 +6,17 @@
  */
 import { accepts } from "../../contracts/core/codec.ts";
 import { labels } from "../../contracts/core/formats.ts";
-import type { Volume } from "../../contracts/containers/podman_workload.ts";
-import { WORKLOAD_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { procBindWarning } from "../../fleet/deployments/proc_bind.ts";
-import { type ContainerFile, packFiles } from "../../lib/packed_files.ts";
 import { decodeManifest } from "../manifest/decode_manifest.ts";
 import { isDefault } from "./defaults.ts";
 import { environmentOf, type SecretOptions } from "./environment.ts";
 import type { Field } from "./field.ts";
 import { type Finding, isWaived } from "./findings.ts";
-import { EXTENSION_KEY, wantsCheckouts, withContainerFields } from "./manifest_fields.ts";
+import { EXTENSION_KEY, requireCheckouts, withContainerFields } from "./manifest_fields.ts";
 import { convertMounts, mountsOf } from "./mounts.ts";
 import { checkNetworks, containerNameOf, linksOf, networkOf } from "./network.ts";
+import { fitFiles } from "./packing.ts";
 import { notePing } from "./ping.ts";
 import { healthCheckOf, initOf, lifecycleOf, programOf, resourcesOf, rightsOf } from "./process.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
@@ -64,8 +62,9 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     mounts: mounts.flat(),
     secretFiles,
     folders: new Map(),
-    checkouts: wantsCheckouts(root) ? new Map() : undefined,
+    checkouts: new Map(),
   };
+  requireCheckouts(root);
   const containers = [];
   for (const [index, service] of services.entries()) {
     const container = {
@@ -99,7 +98,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
   }
   checkNetworks(root.get("networks"), services);
   for (const section of ["volumes", "configs", "secrets"]) root.get(section).markUnusedHandled();
-  const converted = packFilesToFit(containers.map(pruneEmpty));
+  const converted = fitFiles(containers.map(pruneEmpty), [...context.checkouts.values()]);
   const extended = services.map((service, index) => withContainerFields(converted[index] ?? {}, service));
   reportUnread(root);
 
@@ -185,34 +184,6 @@ function pruneEmpty<T extends object>(value: T): Partial<T> {
     return inner === undefined || typeof inner === "object" && Object.keys(inner).length === 0 ? [] : [[key, inner]];
   });
   return Object.fromEntries(members);
-}
-
-/** A container or a checkout. */
-interface FileHolder {
-  files?: ContainerFile[];
-  packedFiles?: string;
-}
-
-/**
- * Compresses files into `packedFiles` until the workload fits its size limit. The container or checkout with the most
- * file data goes first. The others keep their `files`, which a person can read in the manifest.
- */
-function packFilesToFit(containers: (FileHolder & { volumes?: Volume[] })[]): object[] {
-  const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)).length;
-  // The mounts of one folder share one checkout object, so they stay equal when it is packed.
-  const checkouts = new Set(
-    containers.flatMap(({ volumes = [] }) => volumes.flatMap(({ checkout }) => checkout ?? [])),
-  );
-  const holders: FileHolder[] = [...containers, ...checkouts];
-  for (const holder of holders.toSorted((a, b) => bytes(b.files) - bytes(a.files))) {
-    if (holder.files === undefined || bytes({ containers }) <= WORKLOAD_MAX_BYTES) break;
-    const plain = holder.files.filter(({ gzip }) => gzip === undefined);
-    if (plain.length === 0) continue;
-    holder.packedFiles = packFiles(plain);
-    holder.files = holder.files.filter(({ gzip }) => gzip !== undefined);
-    if (holder.files.length === 0) delete holder.files;
-  }
-  return containers;
 }
 
 function validate(manifest: unknown, services: readonly Field[], root: Field): void {

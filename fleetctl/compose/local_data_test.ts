@@ -6,7 +6,7 @@ import { convert, converted, noted, web } from "../../testing/fleetctl/compose_p
 import { runProgram } from "../../testing/run_program.ts";
 import { EXIT } from "../errors.ts";
 
-const project = (options = "") => web(`volumes: ["./data:/data${options}"]`, "x-harmony-fleet: {checkout: true}");
+const project = (options = "") => web(`volumes: ["./data:/data${options}"]`);
 const binary = (text: string) => Buffer.from(text, "latin1");
 const SQLITE = binary("SQLite format 3\0\x10\0");
 const refused = (err: string) =>
@@ -63,10 +63,8 @@ Deno.test("from-compose warns of a database that is too large to ship, even if n
   }
 });
 
-Deno.test("from-compose ships a database in a folder that is read-only, or is no checkout", async () => {
-  for (const compose of [project(":ro"), web("volumes: [./data:/data]")]) {
-    assertEquals((await convert(compose, { "data/a.db": SQLITE })).code, EXIT.ok);
-  }
+Deno.test("from-compose ships a database in a folder that is read-only", async () => {
+  assertEquals((await convert(project(":ro"), { "data/a.db": SQLITE })).code, EXIT.ok);
 });
 
 const NO_GIT = missingProgram("git");

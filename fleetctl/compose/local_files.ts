@@ -8,7 +8,7 @@ import { dirname, join, posix, relative } from "node:path";
 import { FILE_MAX_CHARS, FILES_MAX, GZIP_FILE_MAX_BYTES } from "../../contracts/containers/container_settings.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
-import { type ContainerFile, gzipText } from "../../lib/packed_files.ts";
+import { type ContainerFile, gzipText, UNPACKED_FILES_MAX_BYTES } from "../../lib/packed_files.ts";
 import { inputError } from "../../lib/program.ts";
 import { readInput } from "../manifest/read_input.ts";
 import type { Field } from "./field.ts";
@@ -21,8 +21,8 @@ const PLACEHOLDERS = [".gitkeep", ".keep", ".gitignore"];
 const GIT_NAMES = [".git", ...PLACEHOLDERS];
 /** The most bytes that fit into a file's `base64` or `gzip` field. */
 const BINARY_MAX_BYTES = FILE_MAX_CHARS / 4 * 3;
-const TOO_MUCH = "put it into the image, or use a named volume if it is data";
-const NOTHING_SHIPS = "with a waiver none of its files ship, so the folder will be empty";
+export const TOO_MUCH = "put it into the image, or use a named volume if it is data";
+export const NOTHING_SHIPS = "with a waiver none of its files ship, so the folder will be empty";
 
 export interface ReadOptions {
   /** The paths to skip, relative to the path that is read. */
@@ -37,6 +37,11 @@ interface Found {
   readonly path: string;
   readonly info: Deno.FileInfo;
   readonly isPlaceholder?: true;
+}
+
+/** Why a file is too large for a manifest, worded to follow the file's name. */
+interface Excess {
+  readonly excess: string;
 }
 
 export async function statIfPresent(path: string): Promise<Deno.FileInfo | undefined> {
@@ -84,50 +89,68 @@ async function readFiles(
 ): Promise<ContainerFile[]> {
   const files: ContainerFile[] = [];
   const placeholders: Found[] = [];
+  const tooLarge: string[] = [];
+  let encodedBytes = 0;
+  const show = (local: string) => relative(field.file.folder, local);
   const targetOf = (local: string) => posix.join(target, relative(path, local));
+  const refuseAll = (problem: string) =>
+    field.loss(`${show(path) || "."} ${problem}; ${TOO_MUCH}; ${NOTHING_SHIPS}`) ?? [];
+  const add = async (found: Found) => {
+    if (!found.info.isFile) {
+      return field.loss(`${show(found.path)} is a link or a special file; replace it with a copy`);
+    }
+    const file = await readFile(found, targetOf(found.path), field);
+    if ("excess" in file) {
+      tooLarge.push(`${show(found.path)} ${file.excess}`);
+      onTooLarge?.(relative(path, found.path));
+    } else {
+      encodedBytes += field.file.budget.spendOnText(JSON.stringify(file)).length;
+      files.push(file);
+    }
+  };
   const skipped = new Set(hidden.map((inner) => join(path, inner)));
   for await (const found of walk({ path, info: await Deno.stat(path) }, skipped, isCheckout)) {
     field.file.budget.spendOnText(found.path);
-    if (found.isPlaceholder) {
-      placeholders.push(found);
-    } else if (files.length === FILES_MAX) {
-      return field.loss(`has more than ${FILES_MAX} files; ${TOO_MUCH}; ${NOTHING_SHIPS}`) ?? [];
-    } else if (found.info.isDirectory) {
-      field.note(isCheckout ? "emptySubfolder" : "emptyFolder", relative(field.file.folder, found.path));
-    } else {
-      const read = await readFile(found, targetOf(found.path), field);
-      if (read.length === 0 && found.info.isFile) onTooLarge?.(relative(path, found.path));
-      files.push(...read);
+    if (found.isPlaceholder) placeholders.push(found);
+    else if (Math.max(files.length, tooLarge.length) === FILES_MAX) {
+      return refuseAll(`has more than ${FILES_MAX} files`);
+    } else if (found.info.isDirectory) field.note(isCheckout ? "emptySubfolder" : "emptyFolder", show(found.path));
+    else await add(found);
+    if (encodedBytes > UNPACKED_FILES_MAX_BYTES) {
+      return refuseAll(`needs more than ${UNPACKED_FILES_MAX_BYTES} bytes in the manifest`);
     }
   }
   // Placeholders come last, so that a waiver for too many of them drops no other file.
   for (const found of placeholders) {
     const folder = dirname(found.path);
     if (files.some((file) => isBelow(file.target, targetOf(folder)))) continue;
-    const shown = relative(field.file.folder, folder);
-    if (files.length < FILES_MAX) files.push(...await readFile(found, targetOf(found.path), field));
-    else field.loss(`has more than ${FILES_MAX} files with its placeholders, so ${shown} would be left out`);
+    if (files.length < FILES_MAX) await add(found);
+    else field.loss(`has more than ${FILES_MAX} files with its placeholders, so ${show(folder)} would be left out`);
+  }
+  if (tooLarge.length === 1) field.loss(`${tooLarge[0]}; ${TOO_MUCH}`);
+  if (tooLarge.length > 1) {
+    field.loss(
+      `${show(path) || "."} has ${tooLarge.length} files that are too large (${tooLarge[0]}); ${TOO_MUCH}; with a ` +
+        "waiver only its other files ship",
+    );
   }
   return files;
 }
 
-/** Reads one file. The list is empty if the file cannot go into the manifest, which is reported on `field`. */
-async function readFile({ info, path }: Found, target: string, field: Field): Promise<ContainerFile[]> {
-  const refuse = (problem: string) => field.loss(`${relative(field.file.folder, path)} ${problem}`) ?? [];
-  if (!info.isFile) return refuse("is a link or a special file; replace it with a copy");
+async function readFile({ info, path }: Found, target: string, field: Field): Promise<ContainerFile | Excess> {
+  const overLimit = { excess: `has ${info.size} bytes, at most ${GZIP_FILE_MAX_BYTES}` };
+  if (info.size > GZIP_FILE_MAX_BYTES) return overLimit;
   const bytes = Buffer.from(await readInput(path, GZIP_FILE_MAX_BYTES));
-  field.file.budget.spend({ sizeBytes: bytes.length });
-  if (bytes.length > GZIP_FILE_MAX_BYTES) {
-    return refuse(`has ${info.size} bytes, at most ${GZIP_FILE_MAX_BYTES}; ${TOO_MUCH}`);
-  }
+  if (bytes.length > GZIP_FILE_MAX_BYTES) return overLimit;
   const content = contentOf(bytes);
+  if (content.gzip !== undefined) field.file.budget.spendOnCompression();
   if (content.gzip !== undefined && content.gzip.length > FILE_MAX_CHARS) {
     const sizeBytes = Buffer.byteLength(content.gzip, "base64");
-    return refuse(`has ${sizeBytes} bytes when compressed, at most ${BINARY_MAX_BYTES}; ${TOO_MUCH}`);
+    return { excess: `has ${sizeBytes} bytes when compressed, at most ${BINARY_MAX_BYTES}` };
   }
   // Only the executable bit is kept, as in Git, so that the manifest does not depend on anybody's umask.
   const access = (info.mode ?? 0) & 0o100 ? { mode: "0755" } : {};
-  return [{ target, ...access, ...content }];
+  return { target, ...access, ...content };
 }
 
 /** Encodes a file for the manifest: as plain text if possible, as base64 if binary, and with gzip if too large. */

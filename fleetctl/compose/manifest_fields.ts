@@ -32,9 +32,14 @@ export function deploymentExtension(root: Field): Field {
   return readExtension(root, TOP_LEVEL_KEYS, Object.keys(CONTAINER_FIELDS), "inside a service");
 }
 
-/** Whether the file asks that its mounted project folders become checkouts. */
-export function wantsCheckouts(root: Field): boolean {
-  return root.get(EXTENSION_KEY).get("checkout").read(parseBoolean) ?? false;
+/** Refuses `checkout: false`, because every mounted project folder is a checkout. */
+export function requireCheckouts(root: Field): void {
+  const field = root.get(EXTENSION_KEY).get("checkout");
+  if (field.read(parseBoolean) !== false) return;
+  field.error(
+    "cannot be false, since every mounted project folder is a checkout; remove the key, and to add files beside an " +
+      "image's own, mount each file by itself with :ro",
+  );
 }
 
 /** Returns the converted container with the fields that its service sets under `x-harmony-fleet`. */

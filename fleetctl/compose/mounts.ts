@@ -2,12 +2,8 @@
  * Converts a Compose service's mounts: volumes, paths, configs, tmpfs and devices.
  *
  * An absolute path becomes a bind mount on the device. A relative path points into the Compose project, which does not
- * exist on the device, so its files are embedded in the manifest.
- *
- * If the file asks for checkouts, a project folder becomes a named volume into which the agent writes those files.
- * Otherwise each file is mounted by itself, and a writable folder also gets a named volume, so that data written there
- * survives a new container. It gets both because authors rarely write `:ro`, which makes it impossible to tell a
- * configuration folder from a data folder.
+ * exist on the device, so its files are embedded in the manifest. A project folder becomes a checkout: a named volume
+ * into which the agent writes those files.
  *
  * @module
  */
@@ -23,14 +19,8 @@ import type { Field } from "./field.ts";
 import { reportLocalData } from "./local_data.ts";
 import { accessOf, readLocalFiles, type ReadOptions, statIfPresent } from "./local_files.ts";
 import { isBelow, isWithin, reportOverlap } from "./nested_mounts.ts";
-import {
-  assignFileOwners,
-  folderOwner,
-  noteDevicePath,
-  type Owner,
-  reportLockedOutUser,
-  sharedOwner,
-} from "./owners.ts";
+import { assignFileOwners, noteDevicePath, type Owner, reportLockedOutUser, sharedOwner } from "./owners.ts";
+import type { FolderCheckout } from "./packing.ts";
 import { requireSecretTargets, type SecretFile, secretsAt } from "./secret_files.ts";
 import { parseBoolean, parseFileMode, parseMebibytes, parseNumericMode } from "./units.ts";
 
@@ -67,8 +57,8 @@ interface MountContext {
   readonly secretFiles: readonly SecretFile[];
   /** Maps a volume's name to the project folder that it replaces. Used to detect two folders that get the same name. */
   readonly folders: Map<string, string>;
-  /** The checkout of each project folder that has been read, by its path. Undefined if the file asks for none. */
-  readonly checkouts: Map<string, Checkout> | undefined;
+  /** The project folders that have been read, by path. */
+  readonly checkouts: Map<string, FolderCheckout>;
 }
 
 type ConvertedMounts = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "devices">;
@@ -244,8 +234,7 @@ async function convertLocalMount(mount: Mount, service: Field, context: MountCon
   if (secretPaths.includes("")) return {};
   const local = { ...mount, shown, isPresent: info !== undefined, isWritten, secretPaths };
   if (info?.isDirectory === false) return await convertLocalFile(local, context);
-  if (context.checkouts !== undefined) return await convertToCheckout(local, context, context.checkouts);
-  return await convertToMountedFiles(local, context);
+  return await convertLocalFolder(local, context);
 }
 
 async function convertLocalFile(mount: LocalPath, context: MountContext): Promise<ConvertedMounts> {
@@ -256,14 +245,11 @@ async function convertLocalFile(mount: LocalPath, context: MountContext): Promis
 }
 
 /** Converts a folder to a volume that carries the folder's files. All mounts of the folder get the same volume. */
-async function convertToCheckout(
-  mount: LocalPath,
-  context: MountContext,
-  checkouts: Map<string, Checkout>,
-): Promise<ConvertedMounts> {
+async function convertLocalFolder(mount: LocalPath, context: MountContext): Promise<ConvertedMounts> {
   const { field, shown, source } = mount;
-  const checkout = checkouts.get(source) ?? await readCheckout(mount, context);
-  checkouts.set(source, checkout);
+  const folder = context.checkouts.get(source) ?? { field, shown, checkout: await readCheckout(mount, context) };
+  context.checkouts.set(source, folder);
+  const { checkout } = folder;
   // The manifest repeats the files for each mount.
   field.file.budget.spendOnText(JSON.stringify(checkout));
   const hasFiles = checkout.files !== undefined;
@@ -291,43 +277,13 @@ async function readCheckout(mount: LocalPath, context: MountContext): Promise<Ch
   return { files: files.map((file) => ({ ...file, target: `/${posix.relative(mount.target, file.target)}` })) };
 }
 
-/** Converts a folder to one mount for each file, on top of a volume if any service writes to the folder. */
-async function convertToMountedFiles(mount: LocalPath, context: MountContext): Promise<ConvertedMounts> {
-  const { field, shown, target } = mount;
-  const files = assignFileOwners(await readMount(mount, { hidden: hiddenPaths(mount, context) }), mount, shown);
-  reportOverlap(mount, localMounts(context), files.length > 0 ? "files" : "nothing");
-  if (files.length > 0) field.note("mountedFolder", `${shown} at ${target}`);
-  if (!mount.isWritten) {
-    if (files.length === 0) field.note("emptyFolder", `${shown}, so ${target} stays as in the image`);
-    return { files };
-  }
-  const name = folderVolumeName(mount, context);
-  if (files.length === 0) {
-    field.note("filledFolder", `${shown} at ${target}`);
-    field.note("volume", `${shown} becomes ${name}`);
-  } else {
-    field.note(mount.readOnly ? "writableReader" : "lostFolderChanges", shown);
-    field.note("volume", `new files in ${shown} go to ${name}`);
-  }
-  reportLockedOutUser(mount, context.mounts, shown);
-  const owner = folderOwner(mount, context.mounts);
-  // If files are mounted inside the volume, make it writable: runc cannot create their mount points otherwise.
-  return {
-    files,
-    ...convertToVolume({ ...mount, readOnly: mount.readOnly && files.length === 0 }, "named", name, owner),
-  };
-}
-
 /** Names the volume of a folder, and reports another folder that has got the same name. */
-function folderVolumeName({ field, shown }: LocalPath, { checkouts, deployment, folders }: MountContext): string {
+function folderVolumeName({ field, shown }: LocalPath, { deployment, folders }: MountContext): string {
   const name = volumeName(deployment, "folder", shown);
   const namesake = folders.get(name) ?? shown;
   folders.set(name, namesake);
-  if (namesake === shown) return name;
-  const problem = `${shown} and ${namesake} would share the volume ${name}; rename one`;
-  // No waiver can help with checkouts, because a volume holds only one.
-  if (checkouts === undefined) field.loss(problem);
-  else field.error(problem);
+  // No waiver can help, because a volume holds only one checkout.
+  if (namesake !== shown) field.error(`${shown} and ${namesake} would share the volume ${name}; rename one`);
   return name;
 }
 

@@ -11,20 +11,10 @@ const USERS_GUIDE = `${GUIDE}#users-other-than-root`;
 
 /** What a stack does differently than under Docker. The differences that break a stack most often come first. */
 const DIFFERENCES = {
-  mountedFolder: "unlike a mounted folder, the files of these folders do not hide the image's, and no program can " +
-    "rename, replace or delete them; to get real folders, set 'x-harmony-fleet: {checkout: true}'; if the deployment runs already, " +
-    "first copy out what its programs have changed in these files; an existing volume keeps the " +
-    `image's files; see ${CHECKOUTS_GUIDE}`,
-  checkout: "a device's edit to a file of these folders lasts until you ship a change to that file, and is then " +
-    "saved; if the deployment runs without checkout today, first copy its edits out; an existing volume keeps the " +
-    `image's files; see ${CHECKOUTS_GUIDE}`,
-  filledFolder: "the volumes of these empty folders start with what the image has there; to start them empty, as " +
-    `under Docker, set 'x-harmony-fleet: {checkout: true}'; see ${CHECKOUTS_GUIDE}`,
+  checkout: "a device's edit to these files lasts until you ship a change to the same file, and is then saved; see " +
+    CHECKOUTS_GUIDE,
   lostChanges: "these files travel in the manifest, so changes to them do not last; add :ro if there are none, and " +
     "move a file that holds data, such as a database, into a mounted folder",
-  lostFolderChanges: "the files of these folders travel in the manifest, so changes to them do not last, but new " +
-    "files do; add :ro only if the service writes nothing to the folder",
-  writableReader: "these services can create files in the folder despite :ro, because another service writes to it",
   emptyFolder: "these folders are left out, since they have no file to carry",
   emptySubfolder: "these empty folders are left out; if a program needs one, put a file .gitkeep into it",
   unseenWrites: "mounts that overlap in the project do not share their files on a device",

@@ -1,4 +1,4 @@
-import { assertEquals, assertMatch } from "@std/assert";
+import { assertEquals } from "@std/assert";
 import { convert, converted, noted, web } from "../../testing/fleetctl/compose_projects.ts";
 
 /** Shortens each explanation to its first words, so that a test shows the layout. */
@@ -22,8 +22,6 @@ volumes: {data: null}`,
     `compose.yaml:4: waived: services.app.privileged:
 
 Differences from Docker:
-note: unlike a mounted folder,
-  compose.yaml:5: web: ./conf.d at /etc/nginx/conf.d
 note: these services have no
   compose.yaml:3: db, app, web
 
@@ -65,13 +63,4 @@ services:
   declined: {image: a, healthcheck: {test: [NONE]}}
   My_Job: {image: a}`);
   assertEquals(noted(err, "a rollout ignores"), ["plain, empty"]);
-});
-
-Deno.test("from-compose advises :ro for a folder only if nothing is written to it, and checkout for an empty one", async () => {
-  const { err } = await convert(
-    'services: {web: {image: app, volumes: ["./data:/data", "./db:/db"]}}',
-    { "data/seed.sql": "" },
-  );
-  assertMatch(err, /add :ro only if the service writes nothing to the folder\n {2}compose.yaml:1: web: \.\/data\n/);
-  assertMatch(err, /empty folders .*checkout: true.*\n {2}compose.yaml:1: web: \.\/db at \/db\n/);
 });

@@ -55,17 +55,6 @@ function fileOwner({ field, hasReadOnlyRoot, user }: Mount, shown: string): Owne
   return {};
 }
 
-/**
- * Chooses the owner that one mount asks for in the volume that replaces a local folder, such as `./data`.
- *
- * @param mounts The mounts of all services
- */
-export function folderOwner(mount: Mount, mounts: readonly Mount[]): Owner {
-  const shared = sharedOwner(mount.source, mounts);
-  if (mount.readOnly || shared === undefined || shared.uid !== ownerOf(mount.user)?.uid) return {};
-  return shared;
-}
-
 /** Reports a user who may be unable to write to the volume that replaces a local folder. */
 export function reportLockedOutUser(
   { field, readOnly, source, user }: Mount,

@@ -31,7 +31,6 @@ The Compose file can say which devices get it, and when. Each of these keys is o
     soak: 10m
     maxInFlight: 20
 
-With 'checkout: true' under that key, a mounted project folder such as ./conf.d is a real folder on the device.
 The key also takes the other fields of 'fleetctl explain deployment.spec'. Inside a service, it takes the fields
 of a container:
   ${EXTENSION_KEY}:

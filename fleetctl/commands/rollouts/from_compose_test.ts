@@ -1,6 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { randomBytes } from "node:crypto";
 import { FILE_MAX_CHARS, GZIP_FILE_MAX_BYTES } from "../../../contracts/containers/container_settings.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { bytesOf, unpackFiles } from "../../../lib/packed_files.ts";
 import { convert, converted, convertFile, type Files, noted, web } from "../../../testing/fleetctl/compose_projects.ts";
 import { EXIT } from "../../errors.ts";
@@ -8,11 +9,15 @@ import { EXIT } from "../../errors.ts";
 /** Keeps the note about a missing health check away. */
 const NO_CHECK = "healthcheck: {disable: true}";
 
+/** The files of all checkouts of a container. */
+const shipped = (container: WorkloadContainer | undefined) =>
+  container?.volumes?.flatMap(({ checkout }) => checkout?.files ?? []) ?? [];
+
 Deno.test("from-compose converts the example as the guide does", async () => {
   const { containers: [broker, meter], err } = await convertFile(
     "examples/compose/compose.yaml --secret MQTT_LOGIN=mqtt-login",
   );
-  const { files, ...settings } = meter ?? {};
+  const { files, volumes, ...settings } = meter ?? {};
   assertEquals(settings, {
     name: "meter",
     image: "docker.io/library/eclipse-mosquitto:2",
@@ -20,10 +25,11 @@ Deno.test("from-compose converts the example as the guide does", async () => {
     secrets: [{ name: "mqtt-login", env: "MQTT_LOGIN" }],
     sharedNetwork: true,
     dependsOn: [{ name: "broker", condition: "healthy" }],
-    volumes: [{ type: "named", source: "shop_folder_www", target: "/www" }],
     devices: [{ source: "/dev/ttyUSB0" }],
   });
-  assertEquals(files?.map(({ target }) => target), ["/meter.sh", "/www/index.html"]);
+  assertEquals(files?.map(({ target }) => target), ["/meter.sh"]);
+  assertEquals(volumes?.map(({ source, target }) => [source, target]), [["shop_folder_www", "/www"]]);
+  assertEquals(shipped(meter).map(({ target }) => target), ["/index.html"]);
   assertEquals(broker?.secrets, [{ name: "mqtt-login" }]);
   assertStringIncludes(broker?.healthCheck?.command[2] ?? "", "mqtt://$(cat /run/secrets/mqtt-login)@");
   assertStringIncludes(err, "compose.yaml:23: meter: install.sh --allow-device /dev/ttyUSB0\n");
@@ -221,15 +227,23 @@ Deno.test("from-compose carries the project's files, and gives what is written a
     ),
     { "conf/sub/run.sh": "exit", "conf/icon": Uint8Array.of(0, 255), "site/index": "\ufeffa\r\n", "data/.gitkeep": "" },
   );
-  assertEquals(first.files, [
-    { target: "/etc/app/icon", base64: "AP8=" },
-    { target: "/etc/app/sub/run.sh", mode: "0755", content: "exit" },
-    { target: "/site/index", content: "\ufeffa\r\n" },
-    { target: "/etc/motd", mode: "0440", uid: 7, content: "hello" },
+  assertEquals(shipped(first), [
+    { target: "/icon", base64: "AP8=" },
+    { target: "/sub/run.sh", mode: "0755", content: "exit" },
+    { target: "/index", content: "\ufeffa\r\n" },
   ]);
+  assertEquals(first.files, [{ target: "/etc/motd", mode: "0440", uid: 7, content: "hello" }]);
   assertEquals(
     first.volumes?.map(({ source }) => source),
-    ["shop_folder_site", "shop_folder_data", "shop_folder_home_media", "shop_db", "old", "shop_anonymous_web_cache"],
+    [
+      "shop_folder_conf",
+      "shop_folder_site",
+      "shop_folder_data",
+      "shop_folder_home_media",
+      "shop_db",
+      "old",
+      "shop_anonymous_web_cache",
+    ],
   );
   assertEquals([first.devices, first.tmpfs], [[{ source: "/dev/bus/usb" }], [{ target: "/tmp", sizeMiB: 1 }]]);
 });
@@ -241,30 +255,20 @@ Deno.test("from-compose lets one service read the folder that another writes", a
   assertEquals([first, ...others].map(({ volumes }) => volumes?.[0]?.source), ["shop_folder_out", "shop_folder_out"]);
 });
 
-Deno.test("from-compose carries no file into a read-only volume, where runc could not mount it", async () => {
-  const compose = web(`volumes: ["./out:/in:ro"]`, `  job: {image: a, volumes: ["./out:/out"]}`);
-  assertEquals((await converted(compose)).first.volumes?.[0]?.readOnly, true);
-  const { err, first } = await converted(compose, { "out/index": "a" });
-  assertEquals([first.files?.[0]?.target, first.volumes?.[0]?.readOnly], ["/in/index", undefined]);
-  assertEquals(noted(err, "despite :ro"), ["web: ./out"]);
-});
-
 Deno.test("from-compose lets a deeper mount hide the files of a folder, in whichever order they are listed", async () => {
   const { first } = await converted(
     web(`volumes: ["./site.ini:/app/app.ini:ro", /app/modules, "./app:/app:ro"], tmpfs: /app/run`),
     { "site.ini": "site", "app/app.ini": "default", "app/main": "main", "app/modules/a": "a", "app/run/pid": "1" },
   );
-  assertEquals(first.files, [{ target: "/app/app.ini", content: "site" }, { target: "/app/main", content: "main" }]);
+  assertEquals(first.files, [{ target: "/app/app.ini", content: "site" }]);
+  assertEquals(shipped(first), [{ target: "/main", content: "main" }]);
 });
 
 Deno.test("from-compose notes each mount that is left out or means something else", async () => {
-  const files = { "conf/a": "a", "conf/sub/b": "b", "empty/.gitkeep": "" };
+  const files = { "conf/a": "a", "conf/sub/b": "b" };
   const job = (volumes: string) => `  job: {image: a, volumes: [${volumes}]}`;
   const notes: [volumes: string, topic: string, message: string, rest?: string][] = [
-    ["./conf:/conf:ro", "do not hide the image's", "./conf at /conf"],
-    ["./conf:/conf", "do not hide the image's", "./conf at /conf"],
-    ["./conf:/conf", "move-from-compose.md", "new files in ./conf go to shop_folder_conf"],
-    ["./empty:/conf.d:ro", "no file to carry", "./empty, so /conf.d stays as in the image"],
+    ["./conf:/conf", "move-from-compose.md", "./conf becomes shop_folder_conf"],
     ["/cache", "move-from-compose.md", "at /cache becomes shop_anonymous_web_cache"],
     ["db:/db", "move-from-compose.md", "db becomes shop_db", "volumes: {db: null}"],
     ["/tmp/cache:/cache", "must exist on each device", "/tmp/cache"],
@@ -303,8 +307,8 @@ Deno.test("from-compose packs a folder that would not fit otherwise", async () =
   const content = "channel = 1\n".repeat(1_000);
   const files = Object.fromEntries(Array.from({ length: 20 }, (_, index) => [`conf/${index}`, content]));
   const { first } = await converted(web(`volumes: ["./conf:/conf:ro"]`), files);
-  const unpacked = unpackFiles(first.packedFiles ?? "", "");
-  assertEquals([first.files, unpacked.length, unpacked[0]], [undefined, 20, { target: "/conf/0", content }]);
+  const unpacked = unpackFiles(first.volumes?.[0]?.checkout?.packedFiles ?? "", "");
+  assertEquals([shipped(first), unpacked.length, unpacked[0]], [[], 20, { target: "/0", content }]);
 });
 
 Deno.test("from-compose limits a file by its size after compression", async () => {
@@ -312,8 +316,8 @@ Deno.test("from-compose limits a file by its size after compression", async () =
   const large = "#".repeat(GZIP_FILE_MAX_BYTES);
   const others = { "conf/a": "a".repeat(FILE_MAX_CHARS), "conf/b": "b".repeat(FILE_MAX_CHARS) };
   const { first } = await converted(compose, { "conf/large": large, ...others });
-  assertEquals(first.files?.map((file) => new TextDecoder().decode(bytesOf(file)) === large), [true]);
-  assertEquals(unpackFiles(first.packedFiles ?? "", "").length, 2);
+  assertEquals(shipped(first).map((file) => new TextDecoder().decode(bytesOf(file)) === large), [true]);
+  assertEquals(unpackFiles(first.volumes?.[0]?.checkout?.packedFiles ?? "", "").length, 2);
   assertStringIncludes((await convert(compose, { "conf/large": `${large}#` })).err, "has 512000 bytes, at most 511999");
   assertStringIncludes(
     (await convert(compose, { "conf/noise": randomBytes(100_000) })).err,
@@ -325,20 +329,13 @@ Deno.test("from-compose gives what a service may write to its user, or says why 
   const files = { "data/lib/a": "a", "conf": "b" };
   const volumes = `volumes: ["./data:/data", "./conf:/conf:ro", "./new:/new"]`;
   const { first } = await converted(web(`user: "1000:70", ${volumes}`), files);
-  assertEquals(first.files, [{ target: "/data/lib/a", uid: 1000, gid: 70, content: "a" }, {
-    target: "/conf",
-    content: "b",
-  }]);
+  assertEquals(first.files, [{ target: "/conf", content: "b" }]);
   assertEquals(first.volumes?.map(({ gid, uid }) => [uid, gid]), [[1000, 70], [1000, 70]]);
   for (
     const [keys, message, rest] of [
-      [volumes, "if the image runs as another user, set user"],
+      ["volumes: [./conf:/conf]", "if the image runs as another user, set user"],
       [`user: node, ${volumes}`, "web: node in ./data"],
       [`user: node, volumes: ["./new:/new"]`, "web: node in ./new"],
-      [
-        `user: 7, read_only: true, ${volumes}`,
-        "with read_only; remove that if they must be\n  compose.yaml:2: web: ./data",
-      ],
       [
         `user: 7, ${volumes}`,
         "user 8 cannot create files in ./new",
@@ -400,7 +397,7 @@ Deno.test("from-compose points out scripts that were saved on Windows, and carri
   };
   const { first, err } = await converted(web(`volumes: ["./bin:/app:ro"]`), files);
   assertEquals(noted(err, "Windows line endings"), ["web: /app/bom.sh", "web: /app/crlf.sh"]);
-  assertEquals(first.files?.map(({ content }) => content), Object.values(files));
+  assertEquals(shipped(first).map(({ content }) => content), Object.values(files));
 });
 
 Deno.test("from-compose carries over the mode and owner of a secret", async () => {
@@ -443,7 +440,6 @@ Deno.test("from-compose fails on a key that changes the stack, until it is waive
     ["volumes: ['/:/host:ro']", "web.volumes", "no container may mount"],
     ["volumes: ['./app.conf:/app.conf']", "web.volumes", "app.conf is not in the project"],
     ["volumes: ['$PWD/db:/db']", "web.volumes", "PWD is not set"],
-    ["volumes: [./a/b:/one, ./a_b:/two]", "web.volumes", "would share the volume shop_folder_a_b"],
     ["network_mode: 'service:db'", "web.network_mode", "cannot share", other],
     ["networks: [front]", "web.networks", "web and db would reach each other", other],
     ["networks: {lan: {ipv4_address: 10.0.0.2}}", "web.networks", "Podman chooses"],
@@ -502,7 +498,7 @@ Deno.test("from-compose reports a folder that it may not read, such as a databas
   assertStringIncludes(err, "services.web.volumes[0]: cannot be read");
   assertEquals(code, EXIT.badDocument);
   const { first } = await converted(compose, files, "--waive volumes");
-  assertEquals(first.volumes, [{ type: "named", source: "shop_folder_db", target: "/db" }]);
+  assertEquals(first.volumes, [{ type: "named", source: "shop_folder_db", target: "/db", checkout: {} }]);
 });
 
 Deno.test("from-compose stops a project that multiplies its files, keys or variables", async (t) => {
