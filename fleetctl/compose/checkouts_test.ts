@@ -58,7 +58,7 @@ Deno.test("from-compose gives a checkout to its writer, also in the mounts of it
   const mounts = [first, ...others].flatMap(({ volumes = [] }) => volumes);
   assertEquals(mounts.map(({ gid, readOnly, uid }) => [uid, gid, readOnly]), [[1000, 70, true], [1000, 70, undefined]]);
   const twoWriters = compose("101").replace(":ro", "");
-  assertStringIncludes((await convert(twoWriters)).err, "user 1000 cannot create files in ./www");
+  assertStringIncludes((await convert(twoWriters)).err, "user 1000 cannot write to ./www");
   assertEquals((await convert(twoWriters, {}, "--waive other.volumes")).code, EXIT.ok);
 });
 

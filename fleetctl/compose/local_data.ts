@@ -5,7 +5,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { join } from "node:path";
+import { basename, dirname, join, posix } from "node:path";
 import { readInput } from "../manifest/read_input.ts";
 import type { Field } from "./field.ts";
 import { ignoredByGit, trackedByGit } from "./git_files.ts";
@@ -35,10 +35,10 @@ const EMPTY_DATABASE_REGEXP = /\.(?:db|sqlite3?|aof)$/;
 /** Matches what a journal adds to the name of its database. An idle journal has no signature. */
 const JOURNAL_SUFFIX_REGEXP = /(?:-wal|-shm|-journal|\.wal)$/;
 
-interface Folder {
+interface LocalPath {
   readonly field: Field;
   readonly source: string;
-  /** The folder as messages show it, such as `./data`. */
+  /** The path as messages show it, such as `./data`. */
   readonly shown: string;
 }
 
@@ -50,7 +50,7 @@ interface Folder {
  * @param tooLarge The files that are too large to ship. A database among them may have shipped while it was smaller
  */
 export async function reportLocalData(
-  { field, shown, source }: Folder,
+  { field, shown, source }: LocalPath,
   paths: readonly string[],
   tooLarge: readonly string[],
 ): Promise<void> {
@@ -70,16 +70,42 @@ export async function reportLocalData(
   if (ignored.length > 0) field.note("ignoredFile", ignored.map(show).join(", "));
 }
 
+/**
+ * Refuses a writable single file that is a SQLite database, whose journal would lie beside it in the container and be
+ * lost with that. Any other file is checked like those of a folder.
+ */
+export async function reportSingleDatabase({ field, shown, source }: LocalPath): Promise<void> {
+  const head = await headOf(source);
+  const isSqlite = head === "" ? /\.(?:db|sqlite3?)$/.test(source) : head?.startsWith(BINARY_SIGNATURES.sqlite[1]);
+  if (!isSqlite) {
+    return await reportLocalData(
+      { field, source: dirname(source), shown: posix.dirname(shown) },
+      [basename(source)],
+      [],
+    );
+  }
+  field.fileLoss(
+    shown,
+    `${head === "" ? "looks like" : "is"} a SQLite database, whose journal would lie beside it and be lost with the ` +
+      "container; mount its folder instead",
+  );
+}
+
 async function isDatabaseOrJournal(path: string): Promise<boolean> {
   if (await isDatabase(path)) return true;
   return JOURNAL_SUFFIX_REGEXP.test(path) && await isDatabase(path.replace(JOURNAL_SUFFIX_REGEXP, ""));
 }
 
 async function isDatabase(path: string): Promise<boolean> {
-  const info = await statIfPresent(path);
-  if (!info?.isFile) return false;
-  if (info.size === 0) return EMPTY_DATABASE_REGEXP.test(path);
-  const head = Buffer.from(await readInput(path, HEAD_BYTES)).toString("latin1");
+  const head = await headOf(path);
+  if (head === undefined) return false;
+  if (head === "") return EMPTY_DATABASE_REGEXP.test(path);
   return Object.values(BINARY_SIGNATURES).some(([offset, bytes]) => head.startsWith(bytes, offset)) ||
     Object.values(TEXT_SIGNATURES).some((signature) => signature.test(head));
+}
+
+/** The start of a file, as Latin-1. Undefined if there is no regular file. */
+async function headOf(path: string): Promise<string | undefined> {
+  const info = await statIfPresent(path);
+  return info?.isFile ? Buffer.from(await readInput(path, HEAD_BYTES)).toString("latin1") : undefined;
 }

@@ -3,11 +3,12 @@
  *
  * An absolute path becomes a bind mount on the device. A relative path points into the Compose project, which does not
  * exist on the device, so its files are embedded in the manifest. A project folder becomes a checkout: a named volume
- * into which the agent writes those files.
+ * into which the agent writes those files. So does a single file that a service may write to. Any other file is copied
+ * into the container.
  *
  * @module
  */
-import { posix, relative, resolve } from "node:path";
+import { basename, posix, relative, resolve } from "node:path";
 import { defined } from "../../contracts/core/defined.ts";
 import type { Checkout } from "../../contracts/containers/checkout.ts";
 import type { Volume, WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
@@ -16,11 +17,11 @@ import { bytesOf, type ContainerFile } from "../../lib/packed_files.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { containsPassword } from "./environment.ts";
 import type { Field } from "./field.ts";
-import { reportLocalData } from "./local_data.ts";
+import { reportLocalData, reportSingleDatabase } from "./local_data.ts";
 import { accessOf, readLocalFiles, type ReadOptions, statIfPresent } from "./local_files.ts";
 import { isBelow, isWithin, reportOverlap } from "./nested_mounts.ts";
-import { assignFileOwners, noteDevicePath, type Owner, reportLockedOutUser, sharedOwner } from "./owners.ts";
-import type { FolderCheckout } from "./packing.ts";
+import { noteDevicePath, noteRootsFile, type Owner, reportLockedOutUser, sharedOwner } from "./owners.ts";
+import type { LocalCheckout } from "./packing.ts";
 import { requireSecretTargets, type SecretFile, secretsAt } from "./secret_files.ts";
 import { parseBoolean, parseFileMode, parseMebibytes, parseNumericMode } from "./units.ts";
 
@@ -35,7 +36,6 @@ interface Mount {
   readonly readOnly: boolean;
   /** The service's `user`. Undefined if the service sets none, so that the image's default applies. */
   readonly user: string | undefined;
-  readonly hasReadOnlyRoot: boolean;
 }
 
 /** A mount of a path in the project or under `~`. */
@@ -55,10 +55,10 @@ interface MountContext {
   /** The mounts of all services. */
   readonly mounts: readonly Mount[];
   readonly secretFiles: readonly SecretFile[];
-  /** Maps a volume's name to the project folder that it replaces. Used to detect two folders that get the same name. */
+  /** Maps a volume's name to the project's path that it replaces. Used to detect two paths that get the same name. */
   readonly folders: Map<string, string>;
-  /** The project folders that have been read, by path. */
-  readonly checkouts: Map<string, FolderCheckout>;
+  /** The project's folders and writable files that have been read, by path. */
+  readonly checkouts: Map<string, LocalCheckout>;
 }
 
 type ConvertedMounts = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "devices">;
@@ -88,8 +88,7 @@ function parseMount(field: Field, service: Field): Mount {
   const { readOnly, source, target, type } = field.isMapping ? parseLongMount(field) : parseShortMount(field);
   if (!target.startsWith("/")) throw new SyntaxError("needs an absolute path in the container");
   const user = service.get("user").text() || undefined;
-  const hasReadOnlyRoot = service.get("read_only").read(parseBoolean) ?? false;
-  const mount = { field, source, target: posix.resolve(target), readOnly, user, hasReadOnlyRoot };
+  const mount = { field, source, target: posix.resolve(target), readOnly, user };
   if (type === "volume" || type === "tmpfs") return { ...mount, kind: type };
   if (type !== "bind") throw new SyntaxError("must have the type bind, volume or tmpfs");
   if (source === "") throw new SyntaxError("needs a source");
@@ -188,16 +187,16 @@ function convertToVolume(
   { readOnly, target }: Mount,
   type: Volume["type"],
   source: string,
-  settings: Owner & Pick<Volume, "checkout"> = {},
+  settings: Owner & Pick<Volume, "checkout" | "file"> = {},
 ): ConvertedMounts {
   return { volumes: [defined({ type, source, target, readOnly: readOnly || undefined, ...settings })] };
 }
 
 /**
- * Names the volume for a folder or an anonymous volume. The name includes the deployment, because volume names are
+ * Names the volume for a folder, a file or an anonymous volume. The name includes the deployment, because volume names are
  * shared by the whole device. `kind` keeps `./data` apart from a volume called `data`.
  */
-function volumeName(deployment: string, kind: "folder" | "anonymous", path: string): string {
+function volumeName(deployment: string, kind: "folder" | "file" | "anonymous", path: string): string {
   const plain = path.replace(/^\.\//, "").replace(/^~/, "home").replaceAll("/", "_");
   return `${deployment}_${kind}_${plain.replace(/[^\w.-]/g, (other) => `x${other.charCodeAt(0).toString(16)}`)}`;
 }
@@ -233,35 +232,48 @@ async function convertLocalMount(mount: Mount, service: Field, context: MountCon
   const secretPaths = secrets.map(({ inner }) => inner);
   if (secretPaths.includes("")) return {};
   const local = { ...mount, shown, isPresent: info !== undefined, isWritten, secretPaths };
-  if (info?.isDirectory === false) return await convertLocalFile(local, context);
-  return await convertLocalFolder(local, context);
+  if (info?.isDirectory !== false) return await convertToCheckout(local, context, "folder");
+  if (isWritten) return await convertToCheckout(local, context, "file");
+  reportOverlap(local, localMounts(context), "files");
+  return { files: await readMount(local, { hidden: [] }) };
 }
 
-async function convertLocalFile(mount: LocalPath, context: MountContext): Promise<ConvertedMounts> {
-  const files = assignFileOwners(await readMount(mount, { hidden: hiddenPaths(mount, context) }), mount, mount.shown);
-  if (!mount.readOnly) mount.field.note("lostChanges", mount.shown);
-  reportOverlap(mount, localMounts(context), "file");
-  return { files };
-}
-
-/** Converts a folder to a volume that carries the folder's files. All mounts of the folder get the same volume. */
-async function convertLocalFolder(mount: LocalPath, context: MountContext): Promise<ConvertedMounts> {
+/** Converts a folder or a file to a volume that carries its content. All mounts of one path get the same volume. */
+async function convertToCheckout(
+  mount: LocalPath,
+  context: MountContext,
+  kind: LocalCheckout["kind"],
+): Promise<ConvertedMounts> {
   const { field, shown, source } = mount;
-  const folder = context.checkouts.get(source) ?? { field, shown, checkout: await readCheckout(mount, context) };
-  context.checkouts.set(source, folder);
-  const { checkout } = folder;
+  const checkout = context.checkouts.get(source)?.checkout ??
+    await (kind === "file" ? readFileCheckout(mount) : readFolderCheckout(mount, context));
+  if (!context.checkouts.has(source)) context.checkouts.set(source, { kind, field, shown, checkout });
   // The manifest repeats the files for each mount.
   field.file.budget.spendOnText(JSON.stringify(checkout));
-  const hasFiles = checkout.files !== undefined;
-  reportOverlap(mount, localMounts(context), hasFiles ? "files" : "nothing");
-  const name = folderVolumeName(mount, context);
+  const [first] = checkout.files ?? [];
+  // A file that cannot ship has been reported, and its waiver drops the mount.
+  if (kind === "file" && first === undefined) return {};
+  reportOverlap(mount, localMounts(context), first === undefined ? "nothing" : "files");
+  const name = checkoutVolumeName(mount, context, kind);
   if (mount.isWritten) field.note("volume", `${shown} becomes ${name}`);
-  if (hasFiles && !mount.readOnly) field.note("checkout", shown);
+  if (first !== undefined && !mount.readOnly) field.note("checkout", shown);
+  if (kind === "file") noteRootsFile(mount, context.mounts, shown);
   reportLockedOutUser(mount, context.mounts, shown);
-  return convertToVolume(mount, "named", name, { ...sharedOwner(source, context.mounts), checkout });
+  const file = kind === "file" ? first?.target : undefined;
+  return convertToVolume(mount, "named", name, defined({ ...sharedOwner(source, context.mounts), file, checkout }));
 }
 
-async function readCheckout(mount: LocalPath, context: MountContext): Promise<Checkout> {
+async function readFileCheckout(mount: LocalPath): Promise<Checkout> {
+  const [file] = await readMount(mount, { hidden: [] });
+  if (file === undefined) return {};
+  await reportSingleDatabase(mount);
+  // A path in a volume cannot have these characters, and the container never sees this name.
+  const target = `/${basename(mount.source).replace(/[:,\p{Cc}]/gu, "_")}`;
+  // An empty file is there for a program to fill, often with keys. Traefik refuses an `acme.json` that others can read.
+  return { files: [file.content === "" ? { target, mode: "0600", content: "" } : { ...file, target }] };
+}
+
+async function readFolderCheckout(mount: LocalPath, context: MountContext): Promise<Checkout> {
   // A file is left out only if no service can see it. Another service may mount the folder with nothing on top.
   const views = localMounts(context).filter(({ source }) => source === mount.source).map((one) =>
     hiddenPaths(one, context)
@@ -277,9 +289,13 @@ async function readCheckout(mount: LocalPath, context: MountContext): Promise<Ch
   return { files: files.map((file) => ({ ...file, target: `/${posix.relative(mount.target, file.target)}` })) };
 }
 
-/** Names the volume of a folder, and reports another folder that has got the same name. */
-function folderVolumeName({ field, shown }: LocalPath, { deployment, folders }: MountContext): string {
-  const name = volumeName(deployment, "folder", shown);
+/** Names the volume of a folder or file, and reports another one that has got the same name. */
+function checkoutVolumeName(
+  { field, shown }: LocalPath,
+  { deployment, folders }: MountContext,
+  kind: LocalCheckout["kind"],
+): string {
+  const name = volumeName(deployment, kind, shown);
   const namesake = folders.get(name) ?? shown;
   folders.set(name, namesake);
   // No waiver can help, because a volume holds only one checkout.

@@ -33,7 +33,7 @@ export function isWithin(path: string, outer: string): boolean {
 export function reportOverlap(
   mount: LocalMount,
   all: readonly LocalMount[],
-  carried: "file" | "files" | "nothing",
+  carried: "files" | "nothing",
 ): void {
   // Comparing every pair of mounts takes quadratic time. To limit that time, each comparison counts as one byte toward
   // the project's size limit.
@@ -41,10 +41,7 @@ export function reportOverlap(
   for (const writer of all.filter(({ field, readOnly }) => !readOnly && field !== mount.field)) {
     const isInside = isBelow(writer.source, mount.source) && !isMountedWithin(writer.source, mount, all);
     const isAround = isBelow(mount.source, writer.source) && !isMountedWithin(mount.source, writer, all);
-    // On a device, each mount of a single file gets its own copy, so writes are not shared. Mounts of a folder do share
-    // a volume.
-    const isCopy = writer.source === mount.source && carried === "file";
-    if (!isInside && !isAround && !isCopy) continue;
+    if (!isInside && !isAround) continue;
     const problem = `would not show what ${serviceOf(writer)} writes to ${writer.target}`;
     const message = mount.field.file.budget.spendOnText(`${problem}; mount the same folder in both, or add :ro there`);
     // Guess whether the service that reads `mount` needs the files written through `writer`. It probably does if they

@@ -13,16 +13,13 @@ const USERS_GUIDE = `${GUIDE}#users-other-than-root`;
 const DIFFERENCES = {
   checkout: "a device's edit to these files lasts until you ship a change to the same file, and is then saved; see " +
     CHECKOUTS_GUIDE,
-  lostChanges: "these files travel in the manifest, so changes to them do not last; add :ro if there are none, and " +
-    "move a file that holds data, such as a database, into a mounted folder",
   emptyFolder: "these folders are left out, since they have no file to carry",
   emptySubfolder: "these empty folders are left out; if a program needs one, put a file .gitkeep into it",
   unseenWrites: "mounts that overlap in the project do not share their files on a device",
-  rootsFiles: "only root can write to what comes from these paths; if the image runs as another user, set user to " +
+  rootsFiles: "only root can write to these files; if the image runs as another user, set user to " +
     "its UID:GID",
   namedUser: "only the image knows the ID of a user's name, so the user may be unable to write to these paths; give " +
     "user as numbers, UID:GID",
-  readOnlyFiles: "the files from these paths cannot be changed with read_only; remove that if they must be",
   notExecutable: "these files cannot be executed with read_only; if the service executes one, run it through its " +
     "interpreter, as in 'sh FILE', or put it into the image",
   timezone: "Debian 13 has no /etc/timezone, so the container cannot start there; mount only /etc/localtime, or set TZ",

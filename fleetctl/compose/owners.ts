@@ -5,7 +5,6 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import type { ContainerFile } from "../../lib/packed_files.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Field } from "./field.ts";
 
@@ -16,7 +15,6 @@ interface Mount {
   readonly readOnly: boolean;
   /** The service's `user`. Undefined if the service sets none, so that the image's default applies. */
   readonly user: string | undefined;
-  readonly hasReadOnlyRoot: boolean;
 }
 
 export interface Owner {
@@ -35,27 +33,12 @@ function ownerOf(user = "root"): Owner | undefined {
   return defined({ uid: Number(uid), gid: Number(gid) || undefined });
 }
 
-/**
- * Makes the service's user, if possible, the owner of the local files that are copied into a writable mount. Other
- * services are unaffected, because each container has its own copies.
- */
-export function assignFileOwners(files: ContainerFile[], mount: Mount, shown: string): ContainerFile[] {
-  if (files.length === 0 || mount.readOnly) return files;
-  const owner = fileOwner(mount, shown);
-  return files.map(({ target, ...file }) => ({ target, ...owner, ...file }));
+/** Notes a writable file that belongs to root, although the service's image may run as another user. */
+export function noteRootsFile({ field, readOnly, source, user }: Mount, mounts: readonly Mount[], shown: string): void {
+  if (!readOnly && user === undefined && sharedOwner(source, mounts) === undefined) field.note("rootsFiles", shown);
 }
 
-function fileOwner({ field, hasReadOnlyRoot, user }: Mount, shown: string): Owner {
-  if (hasReadOnlyRoot) return field.note("readOnlyFiles", shown) ?? {};
-  if (user !== undefined && isRoot(user)) return {};
-  const owner = ownerOf(user);
-  if (owner !== undefined) return owner;
-  if (user === undefined) field.note("rootsFiles", shown);
-  else field.note("namedUser", `${user} in ${shown}`);
-  return {};
-}
-
-/** Reports a user who may be unable to write to the volume that replaces a local folder. */
+/** Reports a user who may be unable to write to the volume that replaces a local folder or file. */
 export function reportLockedOutUser(
   { field, readOnly, source, user }: Mount,
   mounts: readonly Mount[],
@@ -67,13 +50,13 @@ export function reportLockedOutUser(
   const first = sharedOwner(source, mounts)?.uid;
   if (first === own) return;
   field.loss(
-    `user ${own} cannot create files in ${shown}, which belongs to user ${first}; give both services one user`,
+    `user ${own} cannot write to ${shown}, which belongs to user ${first}; give both services one user`,
   );
 }
 
-/** The owner that suits all mounts of a local folder: the first user, other than root, who writes to it. */
-export function sharedOwner(folder: string, mounts: readonly Mount[]): Owner | undefined {
-  const writers = mounts.filter(({ readOnly, source }) => source === folder && !readOnly);
+/** The owner that suits all mounts of a local path: the first user, other than root, who writes to it. */
+export function sharedOwner(path: string, mounts: readonly Mount[]): Owner | undefined {
+  const writers = mounts.filter(({ readOnly, source }) => source === path && !readOnly);
   return writers.map(({ user }) => ownerOf(user)).find((owner) => owner !== undefined);
 }
 

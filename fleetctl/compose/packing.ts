@@ -10,11 +10,12 @@ import { type ContainerFile, packFiles } from "../../lib/packed_files.ts";
 import type { Field } from "./field.ts";
 import { NOTHING_SHIPS, TOO_MUCH } from "./local_files.ts";
 
-/** A mounted project folder, with the checkout object that all its mounts share. */
-export interface FolderCheckout {
-  /** The folder's first mount. */
+/** A mounted folder or writable file of the project, with the checkout object that all its mounts share. */
+export interface LocalCheckout {
+  readonly kind: "folder" | "file";
+  /** The first mount of the path. */
   readonly field: Field;
-  /** The folder as messages show it, such as `./data`. */
+  /** The path as messages show it, such as `./data`. */
   readonly shown: string;
   readonly checkout: Checkout;
 }
@@ -28,9 +29,9 @@ interface FileHolder {
 type Container = FileHolder & { volumes?: Volume[] };
 
 /** Packs the containers' files in place until they fit. If that is not enough, refuses the largest folders. */
-export function fitFiles(containers: Container[], folders: readonly FolderCheckout[]): object[] {
+export function fitFiles(containers: Container[], checkouts: readonly LocalCheckout[]): object[] {
   packUntilFitting(containers);
-  refuseLargestFolders(containers, folders);
+  refuseLargestFolders(containers, checkouts.filter(({ kind }) => kind === "folder"));
   return containers;
 }
 
@@ -52,7 +53,7 @@ function packUntilFitting(containers: Container[]): void {
 }
 
 /** Reports and empties the largest folders, until the rest fits. */
-function refuseLargestFolders(containers: Container[], folders: readonly FolderCheckout[]): void {
+function refuseLargestFolders(containers: Container[], folders: readonly LocalCheckout[]): void {
   const mounted = checkoutsOf(containers);
   const shares = folders.map((folder) => {
     const copies = mounted.filter((checkout) => checkout === folder.checkout).length;

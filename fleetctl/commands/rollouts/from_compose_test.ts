@@ -277,7 +277,7 @@ Deno.test("from-compose notes each mount that is left out or means something els
     ["./data:/data, ./data/logs:/logs", "overlap", "/data would not show what web writes to /logs"],
     ["./data/logs:/logs, ./data:/data", "overlap", "/logs would not show what web writes to /data"],
     ["./conf/sub:/sub:ro", "overlap", "/sub would not show what job writes to /conf", job("./conf:/conf")],
-    ["./conf/a:/a:ro", "overlap", "/a would not show what job writes to /b", job("./conf/a:/b")],
+    ["./conf/a:/a:ro", "overlap", "/a would not show what job writes to /b", job("./conf:/b")],
   ];
   for (const [volumes, topic, message, rest] of notes) {
     const { err } = await converted(web(`volumes: [${volumes}]`, rest), files, "--waive job.volumes");
@@ -338,7 +338,7 @@ Deno.test("from-compose gives what a service may write to its user, or says why 
       [`user: node, volumes: ["./new:/new"]`, "web: node in ./new"],
       [
         `user: 7, ${volumes}`,
-        "user 8 cannot create files in ./new",
+        "user 8 cannot write to ./new",
         `  job: {image: a, user: 8, volumes: ["./new:/n"]}`,
       ],
       [`user: "7:8", volumes: ["/srv/data:/data"]`, "web: podman unshare chown -R 7:8 /srv/data"],
