@@ -8,6 +8,7 @@ import type { BucketSpec } from "../contracts/buckets.ts";
 import { errorText, isFleetError } from "../contracts/core/errors.ts";
 import { ORPHAN_SETTLE_MS } from "../contracts/core/limits.ts";
 import type { LivenessBounds } from "../fleet/liveness/liveness.ts";
+import { onAbort } from "../lib/async.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { type Clock, systemClock } from "../lib/deadline.ts";
 import { Informer, type RunnableInformer } from "../lib/informer.ts";
@@ -226,25 +227,30 @@ export class Operator {
       this.#devices.enqueue(id);
       this.#deployments.enqueueDevice(id);
     });
+    // The watches end only after the last write, because `fleetctl nats resume` takes their end as proof of that.
+    const watches = new AbortController();
+    let working: Promise<unknown> = Promise.resolve();
+    const endWatches = () => watches.abort(signal.reason);
+    onAbort(signal, () => void working.then(endWatches, endWatches));
     try {
       const watching = [this.#keeper.run(signal), this.#time.run(signal), groups.run(signal)];
       await this.#compactor?.recover(signal);
       // Fill the caches one at a time. Downloading their data all at once would overflow the broker's buffer for this
       // connection.
       for (const informer of this.#informers) {
-        watching.push(informer.run(signal));
+        watching.push(informer.run(watches.signal));
         await informer.synced;
       }
       if (!signal.aborted) log.info("caches are synced", this.figures);
       // The queues start only now, because a decision based on half-filled caches would be wrong.
-      await Promise.all([
+      working = Promise.all([
         ...this.#queues.values().map((queue) => queue.run(signal)),
         this.#sweeper.run(signal),
         this.#compactor?.run(signal),
         this.#upgradeTimes.catchUp(),
         sendHeartbeats(this.#context, () => this.state.current, signal),
-        ...watching,
       ]);
+      await Promise.all([working, ...watching]);
     } finally {
       unsubscribe();
       await this.#tasks.close();

@@ -29,7 +29,7 @@ import {
   RefusedStatuses,
   replicaCheck,
 } from "./control_plane/checks.ts";
-import { type Role, stopOnRestoreHold, takeRole, waitOutRestoreHold } from "./control_plane/role.ts";
+import { detectRestores, stopOnRestore, takeRole, waitOutRestoreHold } from "./control_plane/role.ts";
 import { SettingsClaim } from "./control_plane/shared_settings.ts";
 import { Joins } from "./devices/joins.ts";
 import { listen } from "./metrics/listener.ts";
@@ -137,7 +137,7 @@ async function serveInRole(bus: Bus & BusAdmin, process: Process, signal: AbortS
 async function startDuties(
   bus: Bus & BusAdmin,
   process: Process,
-  onRestoreHold: () => void,
+  onRestore: () => void,
   signal: AbortSignal,
 ): Promise<Promise<void>[]> {
   const { claim, cluster, config: { fleetSize, replicas }, log, monitor, observeOnRestoreHold = () => {} } = process;
@@ -145,7 +145,8 @@ async function startDuties(
   const hold = await retryUntilDone("reach JetStream", () => bus.restoreHold(), log, signal);
   monitor.bus = hold === "none" ? undefined : bus;
   if (hold !== "none") {
-    log.warn("NATS was restored from a backup: only observing until 'fleetctl nats resume'", { hold });
+    if (hold === "resuming") log.warn("pausing until 'fleetctl nats resume' has finished");
+    else log.warn("NATS was restored from a backup: only observing until 'fleetctl nats resume'", { hold });
     // After a restore the operator runs read-only, and must not pass its readiness probe. So it reports to a throwaway
     // `Monitor`, which the probe does not read.
     const observer = { ...process, observe: observeOnRestoreHold, monitor: new Monitor() };
@@ -160,10 +161,11 @@ async function startDuties(
         : [],
     ];
   }
-  const admin = stopOnRestoreHold(bus, onRestoreHold);
+  const isRestored = await retryUntilDone("reach JetStream", () => detectRestores(bus, bus), log, signal);
+  const admin = stopOnRestore(bus, isRestored, onRestore);
   const store = cluster === undefined ? EMBEDDED_STORE : kubernetesStore(cluster.namespace);
   const role = await retryUntilDone("create the buckets", () => takeRole(bus, admin, store, claim), log, signal);
-  const outdated = waitUntilOutdated(role, signal);
+  const outdated = waitUntilOutdated(async () => await isRestored() || await role.isOutdated(), signal);
   if (role.standby === undefined) {
     return [outdated, ...checkServers(alarms, bus, process, signal), serve(bus, admin, process, signal)];
   }
@@ -177,10 +179,10 @@ async function startDuties(
  * Waits until the operator must choose between active and standby again, for example because the fleet's settings have
  * changed. Also returns when the signal aborts.
  */
-async function waitUntilOutdated(role: Role, signal: AbortSignal): Promise<void> {
+async function waitUntilOutdated(isOutdated: () => Promise<boolean>, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     await pause(systemClock, ACTIVE_STORE_POLL_MS, signal);
-    if (!signal.aborted && await role.isOutdated().catch(ignoreOutage)) return;
+    if (!signal.aborted && await isOutdated().catch(ignoreOutage)) return;
   }
 }
 

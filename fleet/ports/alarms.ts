@@ -51,7 +51,7 @@ const SHAPES = {
    * runs `fleetctl nats resume`. Clients read this alarm if they lack the permission to ask the NATS server about the
    * restore.
    */
-  hold: object({ hold: oneOf(["restoring", "restored"]) }),
+  hold: object({ hold: oneOf(["restoring", "restored", "resuming"]) }),
   standby: object({ reason: detail, remedy: detail, since: instant }),
   lost: object({ devices: missing, deployments: missing }),
   disk: object({ problem: detail, since: instant }),

@@ -102,22 +102,38 @@ function* lostStoreFindings(plane: ControlPlane): Iterable<Finding> {
   };
 }
 
+const RESTORE_HOLDS = {
+  restoring: {
+    what: "A restore of NATS has not finished",
+    why: ["If it was interrupted, run it again"],
+    command: shell`fleetctl nats restore FOLDER --replace`,
+  },
+  restored: {
+    what: "The operators wait for 'fleetctl nats resume'",
+    why: [
+      "NATS was restored from a backup, which may ask for a release that has been withdrawn since; check that first",
+    ],
+    command: shell`fleetctl nats resume`,
+  },
+  resuming: {
+    what: "'fleetctl nats resume' has not finished",
+    why: ["If it was interrupted, run it again"],
+    command: shell`fleetctl nats resume`,
+  },
+};
+
 function* restoreHoldFindings({ hold }: ControlPlane): Iterable<Finding> {
   if (hold === undefined) return;
-  const isDone = hold.hold === "restored";
+  const { command, what, why } = RESTORE_HOLDS[hold.hold];
   yield {
     code: "RestoreHold",
     urgent: true,
     subject: "fleet",
-    what: isDone ? "The operators wait for 'fleetctl nats resume'" : "A restore of NATS has not finished",
-    why: [
-      isDone
-        ? "NATS was restored from a backup, which may ask for a release that has been withdrawn since; check that first"
-        : "If it was interrupted, run it again",
-    ],
+    what,
+    why,
     since: undefined,
     next: NOTHING_STARTS,
-    command: isDone ? shell`fleetctl nats resume` : shell`fleetctl nats restore FOLDER --replace`,
+    command,
   };
 }
 

@@ -63,6 +63,8 @@ export interface DeviceEffects {
   /** Whether the device is on hold, which delays the effects. */
   readonly isOnHold: boolean;
   readonly effects: readonly Effect[];
+  /** The deployments that the device reports, but that are neither among the resources nor known to be deleted. */
+  readonly missing: readonly string[];
 }
 
 /** Predicts the effects on each device. Each returned device has the status that the operator is about to give it. */
@@ -102,7 +104,8 @@ export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
       .filter((name) => known.has(name) && obstacle({ device, will }, name) === undefined)
       .flatMap((name) => containerEffects(name, running.get(name), will.deployments.get(name), situation));
     const effects = [...agentEffect(device, was, will), ...containers];
-    return { device, isUnlisted: !listed.has(id), awaitsGroups, isOnHold: isOnHold(device, nowMs), effects };
+    const missing = (report?.deployments ?? []).map(({ name }) => name).filter((name) => !known.has(name));
+    return { device, isUnlisted: !listed.has(id), awaitsGroups, isOnHold: isOnHold(device, nowMs), effects, missing };
   });
 }
 

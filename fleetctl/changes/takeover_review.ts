@@ -26,7 +26,10 @@ import { type DeviceEffects, type Takeover, takeoverEffects } from "./takeover.t
 import { earlyFailure, previewRun } from "./task_preview.ts";
 import { readCatalog } from "./unset_secrets.ts";
 
-export type Handover = Pick<Takeover, "before" | "after" | "deleted" | "deletedDevices" | "restoredAt">;
+export type Handover = Pick<Takeover, "before" | "after" | "deleted" | "deletedDevices" | "restoredAt"> & {
+  /** The running tasks that the command is about to stop. */
+  readonly stoppedTasks?: readonly TaskRun[];
+};
 
 /**
  * Writes the preview to standard error, and asks for confirmation. Without a terminal, the command goes ahead
@@ -90,7 +93,7 @@ function requireListing<T>({ found, problem }: Listing<T>): T {
 }
 
 export async function previewTakeover(fleet: FleetAccess, handover: Handover): Promise<TakeoverPreview> {
-  const { restoredAt } = handover;
+  const { restoredAt, stoppedTasks = [] } = handover;
   const nowMs = fleet.nowMs();
   const reports = requireListing(await fleet.deviceReports());
   const { restarted, silent, unchanged } = await withoutFreshReports(fleet, reports, restoredAt);
@@ -103,6 +106,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   const lines = [
     ...effectLines(affected),
     ...runs.map(({ label, spec, targets }) => `${label}: ${workloadOf(spec).words.action} ${describeDevices(targets)}`),
+    ...stoppedTasks.map(({ metadata }) => `stop task/${metadata.name}, which devices may have run already`),
   ];
   if (affected.length > 0 && restoredAt === undefined) lines.push(...await rolloutLines(fleet, handover, devices));
   const remark = (some: readonly DeviceEffects[], text: string) => {
@@ -117,6 +121,10 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
     const offline = affected.filter((one) => nowMs > staleAtMs(heard.get(idOf(one)) ?? { atMs: 0 }));
     remark(offline, "offline, and changed only when they reconnect");
   } else {
+    for (const name of new Set(devices.flatMap(({ missing }) => missing))) {
+      const running = devices.filter(({ missing }) => missing.includes(name));
+      remark(running, `deployment/${name} is not in the backup; apply its manifest, or it may be removed from`);
+    }
     const among = (ids: ReadonlySet<string>) => devices.filter((one) => ids.has(idOf(one)));
     const doubt = "so their state may differ from what the backup shows";
     remark(among(silent), `silent since the restore, ${doubt}`);
@@ -199,14 +207,15 @@ function effectLines(affected: readonly DeviceEffects[]): string[] {
  * Predicts the tasks that would run right away: unfinished tasks that would start or continue, and scheduled tasks that
  * are due.
  */
-async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: Handover, devices: readonly Device[]) {
+async function startingRuns(fleet: FleetAccess, handover: Handover, devices: readonly Device[]) {
+  const { after, before, restoredAt, stoppedTasks = [] } = handover;
   const nowMs = fleet.nowMs();
   const runs: { label: string; spec: TaskRun["spec"]; targets: readonly string[] }[] = [];
   const targetsOf = (spec: TaskRun["spec"]) => {
     const preview = previewRun(spec, devices, nowMs);
     return earlyFailure(preview) === undefined ? preview.devices : [];
   };
-  for (const run of openRuns(after, before, nowMs)) {
+  for (const run of openRuns(after, [...before, ...stoppedTasks], nowMs)) {
     const { found, plan, problem } = await fleet.task(run.metadata.uid);
     // Skips a running task whose list of targets (its plan) was written after the backup, and is therefore lost. The
     // operator will mark that task as failed.

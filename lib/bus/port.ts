@@ -239,9 +239,9 @@ export interface BucketSpace {
 
 /**
  * The state of the restore hold, which pauses operators: `restoring` until the restore has finished, then `restored`
- * until someone resumes the operators.
+ * until someone resumes the operators. It is `resuming` while `fleetctl nats resume` clears up after a snapshot.
  */
-export type RestoreHold = "none" | "restoring" | "restored";
+export type RestoreHold = "none" | "restoring" | "restored" | "resuming";
 
 /** A server's copy of a bucket, as the bucket's leader sees it. */
 export interface Replica {

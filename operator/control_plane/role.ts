@@ -4,12 +4,14 @@
  *
  * `fleetctl nats restore` sets a *restore hold*, which lasts until `fleetctl nats resume`. During the hold, the
  * operator does not act on resources, because the restored ones may ask for a release that has since been withdrawn.
+ * After a snapshot, `fleetctl nats resume` sets a short hold itself.
  *
  * @module
  */
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { claimStore, readActiveStore, readStoreOfFleet, storeName } from "../../fleet/access/open_store.ts";
+import { readResumeTimeMs } from "../../fleet/access/resume_record.ts";
 import { EMBEDDED_STORE, isSameStore, type StoreId } from "../../fleet/ports/resource_store.ts";
 import type { Bus, BusAdmin, RestoreHold } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
@@ -82,21 +84,34 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
 }
 
 /**
- * Wraps `admin` to keep the operator from writing to a NATS server that was just restored from a backup.
- *
- * `fleetctl nats restore` marks the server with a restore hold. If the wrapped `ensureBuckets` finds that mark, it
- * calls `onRestoreHold` and throws. The operator calls `ensureBuckets` after each reconnect, before it writes. A
- * restore from a disk image or VM snapshot leaves no mark, so it is not detected here.
+ * Returns a check of whether the operator must drop what it has in memory and start over. That is so if NATS has a
+ * restore hold, or if `fleetctl nats resume` has run since this call. An operator that was cut off from NATS misses a
+ * short hold, and the resume empties buckets without telling their watchers.
  */
-export function stopOnRestoreHold(admin: BusAdmin, onRestoreHold: () => void): BusAdmin {
+export async function detectRestores(bus: Bus, admin: BusAdmin): Promise<() => Promise<boolean>> {
+  const readResume = () =>
+    bus.bucket(BUCKETS.taskHistory).then(readResumeTimeMs).catch((error) =>
+      isFleetError(error, "E_BUS_NO_BUCKET") ? undefined : Promise.reject(error)
+    );
+  const known = await readResume();
+  return async () => await admin.restoreHold() !== "none" || (await readResume() ?? known) !== known;
+}
+
+/**
+ * Wraps `admin` to keep the operator from writing to a NATS server that was restored while it was disconnected.
+ *
+ * The operator calls `ensureBuckets` after each reconnect, before it writes. If `isRestored` then holds, the wrapped
+ * method calls `onRestore` and throws.
+ */
+export function stopOnRestore(admin: BusAdmin, isRestored: () => Promise<boolean>, onRestore: () => void): BusAdmin {
   return {
     space: admin.space,
     unavailable: admin.unavailable,
     restoreHold: () => admin.restoreHold(),
     async ensureBuckets(...buckets) {
-      if (await admin.restoreHold() === "none") return await admin.ensureBuckets(...buckets);
-      onRestoreHold();
-      throw new FleetError("Cannot write: NATS was restored from a backup", { code: "E_STATE" });
+      if (!await isRestored()) return await admin.ensureBuckets(...buckets);
+      onRestore();
+      throw new FleetError("Cannot write: NATS was restored from a backup or snapshot", { code: "E_STATE" });
     },
   };
 }
@@ -104,8 +119,8 @@ export function stopOnRestoreHold(admin: BusAdmin, onRestoreHold: () => void): B
 /**
  * Waits until the state of the restore hold changes, or `signal` aborts.
  *
- * @param hold The current state: `restoring` during the restore, then `restored` until `fleetctl nats resume`
- * @param ensureBuckets Creates missing buckets, and is called repeatedly while the state is `restored`. A restart of
+ * @param hold The current state
+ * @param ensureBuckets Creates missing buckets, and is called repeatedly unless the state is `restoring`. A restart of
  * NATS loses the heartbeat bucket, and agents cannot become ready without that bucket
  */
 export async function waitOutRestoreHold(
@@ -117,7 +132,7 @@ export async function waitOutRestoreHold(
   while (!signal.aborted) {
     try {
       if (await admin.restoreHold() !== hold) return;
-      if (hold === "restored") await ensureBuckets();
+      if (hold !== "restoring") await ensureBuckets();
     } catch (error) {
       if (!isFleetError(error)) throw error;
     }

@@ -5,35 +5,23 @@
  */
 import { Argument, type Command } from "commander";
 import { join } from "node:path";
-import { BUCKETS } from "../../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { NATS_CONNECT_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
-import { RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";
 import { isWebSocketUrl } from "../../../contracts/devices/server_url.ts";
-import { readActiveStore } from "../../../fleet/access/open_store.ts";
-import { recordResume } from "../../../fleet/access/resume_record.ts";
-import { leaveResumeMark } from "../../../fleet/access/server_settings.ts";
-import { EMBEDDED_STORE } from "../../../fleet/ports/resource_store.ts";
-import { recordRestore } from "../../../fleet/schedules/past_ticks.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { EncryptionKey } from "../../../lib/bus/admin/callout_keys.ts";
 import { connectBus } from "../../../lib/bus/client/connect.ts";
-import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import { moveHeartbeats } from "../../../lib/bus/admin/heartbeat_storage.ts";
-import { endRestoreHold, restoreHoldSince } from "../../../lib/bus/admin/restore_hold.ts";
 import { certificateExpiryMs } from "../../../lib/bus/admin/server_certificate.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
 import { printable } from "../../../lib/printable.ts";
 import { inputError } from "../../../lib/program.ts";
-import { readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence, willAsk } from "../../changes/question.ts";
-import { deletedNames, previewTakeover, reviewTakeover } from "../../changes/takeover_review.ts";
 import { parseServers } from "../../connection/settings.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import {
   isAnybodyWatching,
   requireNobodyWatching,
-  requireWholeData,
   restore,
   restoreEffect,
   type RestoreOptions,
@@ -49,10 +37,11 @@ import { deviceUrls } from "../../nats/plan.ts";
 import { serverConfig } from "../../nats/server_config.ts";
 import { unpatchedWarning } from "../../nats/server_versions.ts";
 import { note, type Terminal, withProgress } from "../../render/terminal.ts";
-import { type CommandRunner, type FleetctlWorld, requireActiveStore } from "../../runner.ts";
+import type { CommandRunner, FleetctlWorld } from "../../runner.ts";
 import { addBackup, bucketPrinter, LEFT_OUT } from "./nats_backup.ts";
 import { addInit, folderOption, INIT_HELP } from "./nats_init.ts";
 import { addMove } from "./nats_move.ts";
+import { resumeCommand } from "./nats_resume.ts";
 
 const BACKUP_HELP = `
 Examples:
@@ -62,7 +51,10 @@ Examples:
 
 Stop the operators before a restore, and start them again afterwards. They are then in observe mode: they only
 print what they would write, until you run 'fleetctl nats resume'. That command first shows its effect on devices,
-and asks for confirmation on a terminal.`;
+and asks for confirmation on a terminal.
+
+After the server has gone back to a snapshot of its disk, apply your current manifests and run 'fleetctl nats resume'.
+The operators may keep running.`;
 
 export function addNats(root: Command, runner: CommandRunner): void {
   const { terminal } = runner.world;
@@ -81,7 +73,9 @@ export function addNats(root: Command, runner: CommandRunner): void {
     .action((folder, options) =>
       runner.runOnServer((core) => restoreCommand(core, new Folder(folder), options, terminal))
     );
-  addChangeOptions(nats.command("resume").description("let the operators write again after a restore"))
+  addChangeOptions(
+    nats.command("resume").description("take up work again after a restore, or after going back to a snapshot"),
+  )
     .addHelpText("after", BACKUP_HELP)
     .action((options) => runner.runOnServer((core) => resumeCommand(core, options, runner)));
 }
@@ -234,50 +228,4 @@ async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld):
     for (const warning of expiryWarnings(endMs, Date.now())) await note(terminal, `${url}: ${warning}`);
   }
   return exitCode;
-}
-
-async function resumeCommand(
-  core: BusCore,
-  options: ChangeOptions,
-  runner: CommandRunner,
-): Promise<void> {
-  const { terminal } = runner.world;
-  await requireWholeData(core, "resume");
-  const restoredAt = await restoreHoldSince(core);
-  if (restoredAt === undefined) return await terminal.out("There is no restore hold\n");
-  await reviewTakeover("Resume", options, terminal, () => preview(core, restoredAt, runner));
-  if (options.dryRun) return await terminal.out("The restore hold stays (dry run)\n");
-  try {
-    const bus = new NatsBus(core);
-    const history = await bus.bucket(BUCKETS.taskHistory);
-    await recordResume(history);
-    // A restore makes the schedules in NATS forget the runs that they started after the backup. Record the restore's
-    // time, so that they do not repeat those runs. Schedules in Kubernetes are not part of the backup, and forget
-    // nothing.
-    const store = await readActiveStore(bus) ?? EMBEDDED_STORE;
-    const isEmbedded = store.kind === "embedded";
-    if (isEmbedded) await recordRestore(history, restoredAt);
-  } catch (error) {
-    if (!isFleetError(error)) throw error;
-    const risks = "a schedule may repeat a tick from before the restore, and a newer device may get an older version";
-    await note(terminal, `warning: ${risks}: ${errorText(error)}`);
-  }
-  // Devices cannot read a bucket that an earlier release has not set up, and so they wait for no mark in it.
-  await new NatsBus(core).bucket(BUCKETS.settings).then(leaveResumeMark, (error) => {
-    if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
-  });
-  await endRestoreHold(core);
-  await terminal.out("The operators resume within seconds\n");
-}
-
-async function preview(core: BusCore, restoredAt: string, runner: CommandRunner) {
-  const { signal, terminal } = runner.world;
-  using fleet = await runner.fleetOn(core);
-  requireActiveStore(fleet, "read the resources");
-  await warnOfGroupSource({ fleet, terminal });
-  // `readFleet` skips unreadable resources. The preview needs none of them, as the operator does not act on them.
-  const after = await readFleet(RESOURCE_KINDS, { fleet, terminal });
-  const deleted = await deletedNames(fleet.store, "FleetDeployment", signal);
-  const deletedDevices = await deletedNames(fleet.store, "Device", signal);
-  return await previewTakeover(fleet, { before: [], after, deleted, deletedDevices, restoredAt });
 }

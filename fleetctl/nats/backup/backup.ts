@@ -442,7 +442,8 @@ async function signsOfLife(core: BusCore, bucket: BucketName): Promise<number> {
   return count;
 }
 
-async function isWatched(core: BusCore, bucket: BucketName): Promise<boolean> {
+/** Whether a program watches or lists the bucket right now. */
+export async function isWatched(core: BusCore, bucket: BucketName): Promise<boolean> {
   const { consumers } = await core.apiCall(
     `${API_PREFIX}.CONSUMER.LIST.${streamName(bucket)}`,
     null,

@@ -12,10 +12,11 @@ import { readStreamFacts } from "./stream_archive.ts";
 export async function readRestoreHold(core: BusCore): Promise<RestoreHold> {
   const stream = await readStreamFacts(core, RESTORE_HOLD_STREAM);
   if (stream === null) return "none";
-  return stream.config.description === "restored" ? "restored" : "restoring";
+  const { description } = stream.config;
+  return description === "restored" || description === "resuming" ? description : "restoring";
 }
 
-/** When the restore began, by the server's clock. Undefined if there is no hold. */
+/** When the hold began, by the server's clock. Undefined if there is no hold. */
 export async function restoreHoldSince(core: BusCore): Promise<string | undefined> {
   if (await readRestoreHold(core) === "none") return undefined;
   const { created } = await core.apiCall(`${API_PREFIX}.STREAM.INFO.${RESTORE_HOLD_STREAM}`, null, "look up the hold");

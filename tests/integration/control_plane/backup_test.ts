@@ -108,7 +108,7 @@ Deno.test("a damaged backup changes nothing, and an unfinished restore cannot be
   await Deno.remove(`${folder}/task-plan.tar.s2`);
   await fails(`${nats} restore ${folder} --replace`, 2, "task-plan.tar.s2");
   assertEquals(await contents(bus), before);
-  assertEquals(await succeeds(`${nats} resume`), "There is no restore hold\n");
+  assertEquals(await bus.restoreHold(), "none");
   await setRestoreHold(bus.core, "restoring", 1);
   await fails(`${nats} resume`, 4, "has not finished");
   await fails(`${nats} backup ${folder}2`, 4, "has not finished");
@@ -286,7 +286,7 @@ Deno.test("after a restore, new and reconnecting operators only observe until so
   assertEquals(preview.code, 0, preview.err);
   assertStringIncludes(preview.out, "this would delete the server's data");
   assertStringIncludes(preview.err, "stop them before you restore");
-  assertEquals(await succeeds(`${asAdmin(plane)} nats resume`), "There is no restore hold\n");
+  assertEquals(await world.bus.restoreHold(), "none");
 
   // The server comes back with data that was restored while the operator could not reach it.
   await succeeds(`${asAdmin(spare)} nats restore ${folder}`);

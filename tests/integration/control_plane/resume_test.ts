@@ -1,14 +1,18 @@
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertFalse, assertGreater, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
+import { readServerSettings } from "../../../fleet/access/server_settings.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { resolveConnection } from "../../../fleetctl/connection/settings.ts";
+import { setRestoreHold } from "../../../lib/bus/admin/restore_hold.ts";
+import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
-import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { asAdmin, fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { startOperator, STEADY_BOUNDS } from "../../../testing/operator/start_operator.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { eventuallyByCommand } from "../../../testing/servers/nats/nats_cluster.ts";
@@ -60,4 +64,88 @@ Deno.test("resume previews and asks first, and no tick from before the restore r
   const schedule = await world.until("TaskSchedule", "nightly", ({ status }) => status?.lastTick !== undefined);
   assertStringIncludes(schedule.status?.lastSkipped?.message ?? "", "before NATS was restored");
   assertEquals(await world.store.list("TaskRun"), []);
+});
+
+/** A fleet with two whole operators, which log in as the installer sets them up. */
+async function runningFleet() {
+  await using stack = new AsyncDisposableStack();
+  const plane = stack.use(await startControlPlane());
+  const world = stack.use(await InProcessFleet.open({ connect: () => plane.connect("admin") }));
+  const bounds = { ...DEFAULT_BOUNDS, ...STEADY_BOUNDS, statusWriteIntervalMs: 20, foreignWriteSettleMs: 100 };
+  const config = { bounds, fleetSize: 1_000, replicas: 1, groups: { source: "device-spec" } } as const;
+  const operators = [1, 2].map(() => stack.use(startOperator({ config, connect: () => plane.connect("operator") })));
+  const device = world.device("d1", { capabilities: ["https", "AptFullUpgradeV1"] });
+  const workloads = world.workloads("d1");
+  await world.until("Device", "d1", ({ status }) => status?.liveness === "Online");
+  await world.groups("d1", ["edge"]);
+  await world.deployment("web");
+  await world.untilTold("d1", ["web 1"]);
+  await world.store.create("TaskRun", { name: "patch", labels: {}, spec: runSpec() });
+  const intents = () => world.bus.space.keys(BUCKETS.systemUpgradeIntent);
+  await waitUntil("the task's intent", async () => (await intents()).length === 1);
+  const settings = await (await plane.connect("admin")).bucket(BUCKETS.settings);
+  const marks = async () => (await readServerSettings(settings)).resumes;
+  const owned = stack.move();
+  const resume = `${asAdmin(plane)} nats resume`;
+  const parts = { plane, world, operators, device, workloads, intents, marks, resume };
+  return { ...parts, [Symbol.asyncDispose]: () => owned.disposeAsync() };
+}
+
+Deno.test("a resume on a healthy fleet changes no container and stops no task", async () => {
+  await using fleet = await runningFleet();
+  const { intents, marks, resume, workloads, world } = fleet;
+  const before = await world.revision(BUCKETS.desiredState);
+  await succeeds(`${resume} --dry-run`);
+  assertEquals([await marks(), await world.revision(BUCKETS.desiredState)], [[], before]);
+  for (const count of [1, 2]) {
+    assertEquals(await succeeds(resume), "The operators resume within seconds\n");
+    assertEquals((await marks()).length, count);
+    await world.untilTold("d1", ["web 1"]);
+    await waitUntil("the task's intent", async () => (await intents()).length === 1);
+  }
+  await world.rest();
+  assertEquals(workloads.history, ["+web"]);
+  assertEquals((await world.store.get("TaskRun", "patch"))?.status?.phase, "Running");
+});
+
+Deno.test("after a snapshot, a resume stops the running tasks, and operators rewrite nothing from memory", async () => {
+  await using fleet = await runningFleet();
+  const { device, intents, operators, resume, world } = fleet;
+  await device.publishInfo({ serverWentBack: true });
+  const { err } = await fleetctl(`${resume} --dry-run`);
+  assertStringIncludes(err, "stop task/patch, which devices may have run already");
+  assertFalse(err.includes("continue task"), err);
+  const { lastRevision } = await world.bus.space.extent(BUCKETS.desiredState);
+  await succeeds(resume);
+  for (const operator of operators) assert(operator.lines.some((line) => line.includes("pausing until")));
+  await world.untilTold("d1", ["web 1"]);
+  assertGreater((await world.bus.space.extent(BUCKETS.desiredState)).firstRevision, lastRevision);
+  await world.until("TaskRun", "patch", ({ status }) => status?.phase === "Failed");
+  assertEquals(await intents(), []);
+});
+
+Deno.test("an interrupted resume shows in the status, frees no device, and can be repeated", async () => {
+  await using fleet = await runningFleet();
+  const { marks, operators, plane, resume, world } = fleet;
+  await setRestoreHold((await plane.connect("admin")).core, "resuming", 1);
+  for (const operator of operators) await operator.says("pausing until");
+  await world.bus.space.clear(BUCKETS.desiredState);
+  await fails(`${asAdmin(plane)} status`, 11, "'fleetctl nats resume' has not finished");
+  assertEquals(await marks(), []);
+  await succeeds(resume);
+  await world.untilTold("d1", ["web 1"]);
+  assertEquals((await marks()).length, 1);
+});
+
+Deno.test("a move and the mark of a resume leave each other alone", async () => {
+  await using fleet = await runningFleet();
+  const { marks, plane, resume } = fleet;
+  const move = `${asAdmin(plane)} nats move`;
+  await succeeds(resume);
+  assertEquals(await succeeds(move), "There is no move\n");
+  await succeeds(`${move} --to ${plane.url}`);
+  await succeeds(resume);
+  assertStringIncludes((await fleetctl(move)).out, `Move to ${plane.url}`);
+  await succeeds(`${move} --cancel`);
+  assertEquals([await succeeds(move), (await marks()).length], ["There is no move\n", 2]);
 });
