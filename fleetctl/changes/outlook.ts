@@ -6,6 +6,7 @@
 import { sameContainers } from "../../contracts/containers/container_content.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { missingLabel, type Unfitness, whyUnfit } from "../../contracts/deployments/device_fitness.ts";
+import type { WorkloadSupport } from "../../contracts/devices/device.ts";
 import { DESIRED_ENTRY_SCHEMA, entrySchemaOf } from "../../contracts/deployments/entry_schema.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
@@ -174,9 +175,13 @@ export function obstacle(
   { device, will }: Pick<OutlookChange, "device" | "will">,
   deployment: string,
 ): Unfitness | undefined {
-  const { agentVersion, workloads } = device.status ?? {};
-  // Old agents do not report which container features they support (`workloads`), so assume the basic ones.
-  const support = agentVersion === undefined ? undefined : workloads ?? { enabled: true, schema: DESIRED_ENTRY_SCHEMA };
   const workload = will.deployments.get(deployment)?.spec.podmanV0 ?? { containers: [] };
-  return whyUnfit(support, workload) ?? missingLabel(device.metadata.labels, workload);
+  return whyUnfit(supportOf(device), workload) ?? missingLabel(device.metadata.labels, workload);
+}
+
+/** Which container features a device supports. Undefined if it has never reported. */
+export function supportOf({ status }: Device): WorkloadSupport | undefined {
+  if (status?.agentVersion === undefined) return undefined;
+  // Old agents do not report which container features they support (`workloads`), so assume the basic ones.
+  return status.workloads ?? { enabled: true, schema: DESIRED_ENTRY_SCHEMA };
 }

@@ -33,6 +33,7 @@ import {
 import { planAll, previewApply, renderPreview, whyNothingStarts } from "../../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
 import { placeholderForUnreadable } from "../../changes/retention.ts";
+import { readRiskyEdits, reviewRiskyEdits } from "../../changes/review_edits.ts";
 import { readRolloutSources } from "../../changes/rollout_targets.ts";
 import { checkSpace } from "../../changes/space.ts";
 import { unsetSecretWarnings } from "../../changes/unset_secrets.ts";
@@ -66,7 +67,8 @@ All documents are validated before any is applied, and devices are applied first
 spec, except that fields set by commands (such as paused or suspend) and metadata.labels keep their stored values if
 omitted.
 
-fleetctl asks for confirmation before it starts a new task. On a terminal, it also asks before it removes containers
+fleetctl asks for confirmation before it starts a new task, turns copied files into a checkout, or leaves a variable
+without its value by moving it into or out of a secret. On a terminal, it also asks before it removes containers
 from devices. Every other change takes effect immediately, so preview it with --dry-run. fleetctl refuses a deployment
 that would not fit into NATS's buckets.
 
@@ -141,7 +143,10 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
   await refuseDroppedFields("apply", request.inputs, context);
   if (request.dryRun) await printPreview(request, context);
   else {
-    const delays = await checkRollouts(request, context);
+    const stagedKinds = new Set(request.inputs.filter(isStagedInput).map(({ kind }) => kind));
+    const stored = await readFleet([...stagedKinds], context, () => {});
+    const delays = await checkRollouts(request, stored, context);
+    await reviewRiskyEdits(request.inputs, stored, request, context);
     const inputs = await reviewRemovals(request.inputs, request, context);
     await confirmNewTasks(request, context);
     await applyAll({ ...request, inputs }, context);
@@ -221,7 +226,9 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   const wanted = inputs.map((input, index) => ({ ...input, ...mended[index]?.wanted }) as ManifestInput);
   const { after, impact, tasks, schedules, ...preview } = await predictApply(wanted, before, context);
   const devices = ofKind(after, "Device");
-  const unset = await unsetSecretWarnings(wanted, devices, context.fleet);
+  const risks = await readRiskyEdits(wanted, readable, () => devices, context);
+  const reported = risks.map((edits) => edits.flatMap(({ unsetSecret }) => unsetSecret ?? []));
+  const unset = await unsetSecretWarnings(wanted, devices, context.fleet, reported);
   const groups = groupsOf(devices);
   const typos = wanted.map(({ spec }) => {
     const placed = "template" in spec ? spec.template : spec;
@@ -233,7 +240,9 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
     const result = mended[index]?.result ?? planned;
     const removal = result.kind === "FleetDeployment" ? delayed.get(result.name) : undefined;
     const wait = removal === undefined ? [] : [removal.warning];
-    return { ...result, warnings: [...result.warnings, ...typos[index] ?? [], ...wait, ...unset[index] ?? []] };
+    const risky = (risks[index] ?? []).map(({ warning }) => warning);
+    const warnings = [result.warnings, typos[index] ?? [], wait, risky, unset[index] ?? []].flat();
+    return { ...result, warnings };
   });
   return { results, groups, impact, tasks, schedules };
 }
@@ -264,12 +273,16 @@ function isStagedInput({ kind }: ManifestInput): boolean {
  * Finds the releases and deployments that will not start rolling out when applied, such as paused ones. It reads the
  * devices only if one of these resources is changed, paused or stopped.
  *
+ * @param stored The stored releases and deployments, if the documents have any of that kind
  * @returns The reason for each resource, keyed by its kind and name
  * @throws {FleetError} `E_CONFLICT` in the same cases as a dry run, such as a version that is reused for another binary
  */
-async function checkRollouts({ inputs }: ApplyRequest, context: CommandContext): Promise<Map<string, string>> {
+async function checkRollouts(
+  { inputs }: ApplyRequest,
+  stored: FleetState,
+  context: CommandContext,
+): Promise<Map<string, string>> {
   const staged = inputs.filter(isStagedInput);
-  const stored = await readFleet([...new Set(staged.map(({ kind }) => kind))], context, () => {});
   const mayBeStopped = planAll(staged, stored).after.filter(isStaged).some((resource) =>
     staged.some(({ kind, name }) => kind === resource.kind && name === resource.metadata.name) &&
     (resource.spec.paused || resource.status?.rollout?.hold ||
