@@ -92,11 +92,6 @@ Deno.test("from-compose notes only the volume and the edits of a checkout, even 
   assertEquals([err.match(/^note: /gm)?.length, first.entrypoint], [2, ["/data/run.sh"]]);
 });
 
-Deno.test("from-compose checks the files of a checkout for passwords", async () => {
-  const { err } = await converted(web(`volumes: ["./conf:/conf:ro"]`), { "conf/app.ini": "password = a" });
-  assertEquals(noted(err, "seem to hold a password"), ["web: /conf/app.ini"]);
-});
-
 Deno.test("from-compose names a checkout key that is false, mistyped or misplaced", async () => {
   for (
     const [compose, message] of [

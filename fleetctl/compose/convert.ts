@@ -10,14 +10,16 @@ import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { procBindWarning } from "../../fleet/deployments/proc_bind.ts";
 import { decodeManifest } from "../manifest/decode_manifest.ts";
 import { isDefault } from "./defaults.ts";
-import { environmentOf, type SecretOptions } from "./environment.ts";
+import { environmentOf, type SecretOptions, type ServiceVariable, variablesOf } from "./environment.ts";
 import type { Field } from "./field.ts";
 import { type Finding, isWaived } from "./findings.ts";
 import { EXTENSION_KEY, requireCheckouts, withContainerFields } from "./manifest_fields.ts";
 import { convertMounts, mountsOf } from "./mounts.ts";
 import { checkNetworks, containerNameOf, linksOf, networkOf } from "./network.ts";
 import { fitFiles } from "./packing.ts";
+import { withSecrets } from "./password_variables.ts";
 import { notePing } from "./ping.ts";
+import { PrivatePasswords } from "./private_passwords.ts";
 import { healthCheckOf, initOf, lifecycleOf, programOf, resourcesOf, rightsOf } from "./process.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
 import { withRunnableScripts } from "./read_only_root.ts";
@@ -25,6 +27,7 @@ import { reportAtRolloutKey, rolloutSettingsOf } from "./rollout_settings.ts";
 import { secretFilesOf } from "./secret_files.ts";
 import { parseBoolean } from "./units.ts";
 import { reportUnread } from "./unsupported.ts";
+import { textOf } from "./values.ts";
 
 export interface ConvertOptions extends ProjectOptions, Partial<SecretOptions> {
   readonly waive?: readonly string[];
@@ -61,16 +64,21 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     root,
     mounts: mounts.flat(),
     secretFiles,
+    shipped: [],
     folders: new Map(),
     checkouts: new Map(),
   };
   requireCheckouts(root);
   const containers = [];
+  const variables: ServiceVariable[] = [];
   for (const [index, service] of services.entries()) {
+    for (const variable of await variablesOf(service, root, secretOptions, secretFiles)) variables.push(variable);
     const container = {
       name: containerNameOf(service.key),
       ...programOf(service),
-      ...await environmentOf(service, root, secretOptions, secretFiles),
+      // These two are filled in below, once the passwords of all services are known.
+      env: {},
+      secrets: [],
       ...networkOf(service, services),
       dependsOn: dependenciesOf(service, services, root),
       init: initOf(service, waive),
@@ -90,17 +98,23 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     if (warning !== undefined) services[index]?.get("cap_add").warning(warning);
   }
   for (const key of options.secret?.keys() ?? []) {
-    const isUsed = containers.some(({ secrets }, index) =>
-      secrets.some(({ env }) => key === env || key === `${services[index]?.key}.${env}`)
-    );
+    const isUsed = variables.some(({ name, service }) => key === name || key === `${service}.${name}`);
     // A misspelled `--secret` is an error, because the password that it should hide would end up in the manifest.
     if (!isUsed) root.error(`--secret ${key} matches no variable; correct it, or list the variable under environment`);
+  }
+  const passwords = new PrivatePasswords(root, waive);
+  await passwords.survey(variables.map(({ value }) => value));
+  const decided = await withSecrets(variables, passwords, secretOptions);
+  for (const [index, service] of services.entries()) {
+    Object.assign(containers[index] ?? {}, environmentOf(service, root, decided, secretOptions));
   }
   checkNetworks(root.get("networks"), services);
   for (const section of ["volumes", "configs", "secrets"]) root.get(section).markUnusedHandled();
   const converted = fitFiles(containers.map(pruneEmpty), [...context.checkouts.values()]);
   const extended = services.map((service, index) => withContainerFields(converted[index] ?? {}, service));
   reportUnread(root);
+  await passwords.refuseInFields();
+  await passwords.refuseInFiles(context.shipped);
 
   const manifest = {
     apiVersion: API_VERSION,
@@ -108,8 +122,10 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     metadata: { name: options.name },
     spec: { ...settings, podmanV0: { containers: extended } },
   };
-  // Skip validation if the conversion has already found an error, so that the same problem is not reported twice.
-  if (!findings.some(({ kind }) => kind === "error")) validate(manifest, services, root);
+  // Skip validation if the conversion has already found an error, so that the same problem is not reported twice. Skip
+  // it also for a refused password, which the decoder might quote.
+  const isRefused = (finding: Finding) => "passwordNames" in finding && !isWaived(finding, waive);
+  if (!findings.some((finding) => finding.kind === "error" || isRefused(finding))) validate(manifest, services, root);
   return { manifest, findings };
 }
 
@@ -172,7 +188,8 @@ function labelsOf(service: Field): Record<string, string> {
     if (field.key.startsWith("io.balena.features.")) {
       return field.loss("only balena's supervisor grants this; remove it");
     }
-    return accepts(labels, { [field.key]: field.text() ?? "" }) || field.note("invalidLabel", field.key);
+    // A label that is left out may have a password, so the label does not count as read yet.
+    return accepts(labels, { [field.key]: textOf(field.trace() ?? []) }) || field.note("invalidLabel", field.key);
   });
   return Object.fromEntries(carried.map((field) => [field.key, field.text() ?? ""]));
 }

@@ -25,7 +25,7 @@ export interface ComposeDocument {
  */
 export async function readDocuments(
   names: readonly string[],
-  project: Pick<ComposeFile, "budget" | "folder" | "variables">,
+  project: Pick<ComposeFile, "budget" | "folder" | "project" | "variables">,
   findings: Finding[],
 ): Promise<ComposeDocument[]> {
   const documents: ComposeDocument[] = [];

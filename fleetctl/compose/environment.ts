@@ -1,24 +1,18 @@
 /**
- * Converts a service's variables and secrets, and points out passwords that would end up in the manifest.
+ * Reads a service's variables and secrets.
  *
  * @module
  */
 import { relative, resolve } from "node:path";
 import { shell } from "../../lib/shell_command.ts";
-import { readEnvFile } from "./env_files.ts";
-import type { Field } from "./field.ts";
+import { parseRawEnvFile, readEnvFile } from "./env_files.ts";
+import { Field } from "./field.ts";
 import { accessOf, statIfPresent } from "./local_files.ts";
+import { markAsPassword, markPasswords } from "./password_patterns.ts";
 import { type SecretFile, secretsAt, secretSource, secretTarget } from "./secret_files.ts";
 import { parseBoolean } from "./units.ts";
-
-const SECRET_NAME_REGEXP = /(?:pass(?:word|wd|phrase)|secret|token|(?:^|[_.-])(?:pass|pwd|psk)|(?:api|[_.-])key)$/i;
-/** Matches text that looks secret: a private key, a password in a URL, `password = …` or `--token=…`. */
-const SECRET_TEXT_REGEXP =
-  /PRIVATE KEY-----|:\/\/[^\s/:@]*:[^\s/@]+@|^[^#\n]{0,80}(?:password|secret|token)"? ?[=:] ?["']?[^\s"'$]/im;
-
-export function containsPassword(text: string): boolean {
-  return SECRET_TEXT_REGEXP.test(text);
-}
+import { textOf, type Value } from "./values.ts";
+import { useVariable } from "./variables.ts";
 
 export interface SecretOptions {
   readonly group: readonly string[];
@@ -26,54 +20,80 @@ export interface SecretOptions {
   readonly secret?: ReadonlyMap<string, string>;
 }
 
-function setCommand(name: string, groups: readonly string[]): string {
+/** A variable that a service's container gets. */
+export interface ServiceVariable {
+  readonly service: string;
+  readonly name: string;
+  /** The item of `environment` or `env_file` that sets the variable. */
+  readonly field: Field;
+  readonly value: Value;
+  /** The secret that supplies the variable. If it is set, `value` stays out of the manifest. */
+  readonly secret?: string;
+}
+
+export function setCommand(name: string, groups: readonly string[]): string {
   return shell`fleetctl secret set ${name} --group ${groups.length === 1 ? groups.join() : "GROUP"}`;
 }
 
-export async function environmentOf(
+/** Reads a service's `env_file` and `environment`. */
+export async function variablesOf(
   service: Field,
   root: Field,
   { group, secret: delivered }: SecretOptions,
   secretFiles: readonly SecretFile[],
-) {
-  const variables = new Map<string, { field: Field; value: () => string | undefined }>();
-  const fromFiles = new Map<string, string>();
+): Promise<ServiceVariable[]> {
+  const sources = new Map<string, { field: Field; read: (field: Field) => Value | undefined }>();
+  const fromFiles = new Map<string, Value>();
   const listed = new Map(service.get("environment").pairs().map((field) => [field.key, field]));
   // Resolves `${NAME}` inside an `env_file`. It uses the top-level project's variables even for an included project,
   // because Compose reads these files after merging all projects.
-  const known = (name: string) => root.file.variables.get(name) ?? listed.get(name)?.text() ?? fromFiles.get(name);
+  const known = (name: string) => {
+    const value = root.file.variables.get(name) ?? listed.get(name)?.trace() ?? fromFiles.get(name);
+    markPasswords(value ?? [], name);
+    return value;
+  };
   for (const field of service.get("env_file").distinctItems((item) => `${item.file.folder}/${envFileName(item)}`)) {
     const [secret] = await secretsAt(resolve(field.file.folder, envFileName(field)), secretFiles);
     for (const [name, value] of await envFileOf(field, known)) {
       fromFiles.set(name, value);
-      variables.set(name, { field, value: () => secret === undefined ? value : refuseVariable(field, name, secret) });
+      sources.set(name, { field, read: (item) => secret === undefined ? value : refuseVariable(item, name, secret) });
     }
   }
   for (const field of listed.values()) {
-    variables.set(field.key, { field, value: () => field.isSet ? field.text() : readProjectVariable(field) });
+    sources.set(field.key, { field, read: (item) => item.isSet ? item.trace() : readProjectVariable(item) });
   }
-
-  const env = new Map<string, string>();
-  const secrets: { name: string; env?: string }[] = service.get("secrets").distinctItems(secretTarget).map((item) =>
-    convertSecretMount(item, root.get("secrets"), group)
-  );
-  for (const [name, { field, value }] of variables) {
+  return [...sources].flatMap(([name, { field, read }]) => {
     const secret = delivered?.get(`${service.key}.${name}`) ?? delivered?.get(name);
-    if (secret !== undefined) {
-      secrets.push({ name: secret, env: name });
-      field.note("secret", setCommand(secret, group));
-      continue;
-    }
-    const text = value();
-    if (text === undefined) continue;
-    env.set(name, text);
-    if (SECRET_NAME_REGEXP.test(name) && !/^(?:true|false|)$/i.test(text) || containsPassword(text)) {
-      const suggested = name.toLowerCase().replaceAll(/[_.]+/g, "-");
-      const command = setCommand(suggested, group);
-      field.note("passwordVariable", `run '${command}' and pass --secret ${name}=${suggested}`);
-    }
-  }
-  return { env: Object.fromEntries(env), secrets };
+    // The manifest does not need a value that a secret replaces, so its problems are not reported. It is read only to
+    // find the other places that use its password.
+    const value = read(secret === undefined ? field : new Field(field.path, field.layers, []));
+    markPasswords(value ?? [], name);
+    const variable = { service: service.key, name, field, value: value ?? [] };
+    if (secret === undefined) return value === undefined ? [] : [variable];
+    if (value?.length === 1) markAsPassword(value);
+    field.note("secret", setCommand(secret, group));
+    return [{ ...variable, secret }];
+  });
+}
+
+/** Makes a container's `env` and `secrets` from its service's `secrets`, and from its variables among `variables`. */
+export function environmentOf(
+  service: Field,
+  root: Field,
+  variables: readonly ServiceVariable[],
+  options: SecretOptions,
+) {
+  const own = variables.filter((variable) => variable.service === service.key);
+  const mounted = service.get("secrets").distinctItems(secretTarget);
+  return {
+    env: Object.fromEntries(
+      own.flatMap(({ name, secret, value }) => secret === undefined ? [[name, textOf(value)]] : []),
+    ),
+    secrets: [
+      ...mounted.map((item) => convertSecretMount(item, root.get("secrets"), options.group)),
+      ...own.flatMap(({ name, secret }) => secret === undefined ? [] : { name: secret, env: name }),
+    ],
+  };
 }
 
 /** Refuses a variable whose `env_file` is also the file of a secret. */
@@ -85,30 +105,23 @@ function refuseVariable(envFile: Field, name: string, { key, shown }: SecretFile
 }
 
 /** Looks up a variable that a service lists without a value, as in `environment: [DEBUG]`. */
-function readProjectVariable(field: Field): string | undefined {
-  const { budget, variables } = field.file;
-  return budget.spendOnText(variables.get(field.key)) ??
-    field.note("valuelessVariable", `pass --env ${field.key}=VALUE`);
+function readProjectVariable(field: Field): Value | undefined {
+  return useVariable(field.key, field.variables) ?? field.note("valuelessVariable", `pass --env ${field.key}=VALUE`);
 }
 
 function envFileName(item: Field): string {
   return (item.isMapping ? item.get("path") : item).text() ?? "";
 }
 
-async function envFileOf(item: Field, get: (name: string) => string | undefined): Promise<Map<string, string>> {
+async function envFileOf(item: Field, get: (name: string) => Value | undefined): Promise<Map<string, Value>> {
   const isRequired = !item.isMapping || (item.get("required").read(parseBoolean) ?? true);
   const isRaw = item.isMapping && item.get("format").text() === "raw";
   const path = relative(".", resolve(item.file.folder, envFileName(item)));
   if ((await statIfPresent(path))?.isFile) {
-    return await readEnvFile(path, { ...item.variables, get }, isRaw ? parseRaw : undefined);
+    return await readEnvFile(path, { ...item.variables, get }, isRaw ? parseRawEnvFile : undefined);
   }
   if (isRequired) item.error(`there is no file ${path}`);
   return new Map();
-}
-
-/** Parses an env file in the format of `docker run --env-file`, which gives quotes and variables no special meaning. */
-function parseRaw(text: string): Map<string, string> {
-  return new Map([...text.matchAll(/^[ \t]*([^\s#=]+)=(.*)/gm)].map(([, name = "", value = ""]) => [name, value]));
 }
 
 function convertSecretMount(item: Field, declared: Field, groups: readonly string[]) {

@@ -9,13 +9,16 @@
 import type { Budget } from "./budget.ts";
 import { type Finding, pathText, type Problem } from "./findings.ts";
 import type { Topic } from "./notes.ts";
-import { interpolate } from "./variables.ts";
+import { type Origin, sliceOf, textOf, type Value } from "./values.ts";
+import { interpolate, useVariable } from "./variables.ts";
 
 export interface ComposeFile {
   readonly name: string;
   /** The folder against which the file's relative paths are resolved. */
   readonly folder: string;
-  readonly variables: ReadonlyMap<string, string>;
+  /** The name of the project's first Compose file. */
+  readonly project: string;
+  readonly variables: ReadonlyMap<string, Value>;
   /**
    * The size limit that all files of the project share. A file or value counts again each time that it is reused, for
    * example by `extends`.
@@ -29,6 +32,8 @@ export interface Layer {
   readonly value: unknown;
   readonly file: ComposeFile;
   readonly path: Finding["path"];
+  /** Set if the variables in `value` are filled in already. */
+  readonly interpolated?: Value;
 }
 
 /** Only this many errors and warnings get a line number. Each lookup scans the file, and few users read further. */
@@ -46,6 +51,8 @@ export class Field {
   readonly #members = new Map<string, Field>();
   #items: Field[] | undefined;
   #isSettled = false;
+  /** The value that the converter has read, and that may therefore be in the manifest. */
+  #readValue: Value | undefined;
 
   constructor(readonly path: Finding["path"], readonly layers: readonly Layer[], readonly findings: Finding[]) {}
 
@@ -128,12 +135,25 @@ export class Field {
         for (const key of Object.keys(item.value)) add(key, childLayers(item, key));
         continue;
       }
-      const text = new Field(item.path, [item], this.findings).text();
-      if (text === undefined) continue;
-      const at = text.search(separator);
-      // The value has been interpolated already, so its `$` signs are escaped against a second interpolation.
-      const value = at < 0 ? implied : text.slice(at + 1).replaceAll("$", () => "$$");
-      add(at < 0 ? text : text.slice(0, at), [{ ...item, value }]);
+      const field = new Field(item.path, [item], this.findings);
+      const value = field.trace();
+      if (value === undefined) continue;
+      const at = textOf(value).search(separator);
+      const key = sliceOf(value, 0, at < 0 ? Infinity : at);
+      const interpolated = sliceOf(value, at + 1);
+      const password = key.find(({ origin, text }) => [...origin?.passwords ?? []].some((one) => one.startsWith(text)));
+      if (password?.origin !== undefined) {
+        const { name } = password.origin;
+        field.passwordLoss(
+          [name, name],
+          `has the password ${name} as its name, and would be left out; write ${name} alone`,
+        );
+      } else if (at < 0) add(textOf(key), [{ ...item, value: implied }]);
+      else {
+        const origin = originOf(item.file, [...this.path, textOf(key)]);
+        const named = interpolated.map((piece) => piece.origin?.isComposeFile ? { ...piece, origin } : piece);
+        add(textOf(key), [{ ...item, value: textOf(named), interpolated: named }]);
+      }
     }
     for (const [key, layers] of pairs) if (!this.#members.has(key)) this.#members.set(key, this.#child(key, layers));
     return [...this.#members.values()];
@@ -160,10 +180,36 @@ export class Field {
    *
    * @param onDefault Called for each variable that takes its default
    */
-  read<T>(parse: (text: string) => T, onDefault: (name: string) => void = () => {}): T | undefined {
+  read<T>(parse: (text: string) => T, onDefault?: (name: string) => void): T | undefined {
+    const value = this.trace(onDefault);
+    this.#readValue ??= value;
+    return value && this.attempt(() => parse(textOf(value)));
+  }
+
+  /**
+   * Substitutes variables in a single value, and tells where each part comes from. Unlike after `read`, the value is
+   * not among the `readFields`, so the caller must keep its passwords out of the manifest.
+   */
+  trace(onDefault: (name: string) => void = () => {}): Value | undefined {
     if (!this.isSet) return undefined;
     if (typeof this.written === "object") return this.error("must be a single value, not a list or a mapping");
-    return this.attempt(() => parse(interpolate(String(this.written), { ...this.variables, onDefault })));
+    return this.layers.at(-1)?.interpolated ??
+      this.attempt(() =>
+        interpolate(String(this.written), { ...this.variables, onDefault }, originOf(this.file, this.path))
+      );
+  }
+
+  /** Reads the variable that this field names. */
+  readVariable(): string | undefined {
+    const name = this.text();
+    this.#readValue = name === undefined ? undefined : useVariable(name, this.variables);
+    return this.#readValue && textOf(this.#readValue);
+  }
+
+  /** Lists the single values that the converter has read, at any depth. */
+  readFields(): { field: Field; value: Value }[] {
+    const inner = [...this.#members.values(), ...this.#items ?? []].flatMap((field) => field.readFields());
+    return this.#readValue === undefined ? inner : [{ field: this, value: this.#readValue }, ...inner];
   }
 
   attempt<T>(work: () => T): T | undefined {
@@ -202,6 +248,19 @@ export class Field {
   fileLoss(refusedFile: string, problem: string): undefined {
     const message = `${refusedFile} ${problem}`;
     this.findings.push({ kind: "loss", place: this.#place(), path: this.path, message, refusedFile });
+  }
+
+  /** Reports a password that only a waiver with one of these variables' names lets into the manifest. */
+  passwordLoss(passwordNames: NonNullable<Problem["passwordNames"]>, message: string): undefined {
+    this.findings.push({ kind: "loss", place: this.#place(), path: this.path, message, passwordNames });
+  }
+
+  /** Takes back what has been reported about this field or its parents, which may quote the field's value. */
+  withdrawFindings(): void {
+    const quotes = ({ path }: Finding) => path.length > 2 && path.every((step, index) => step === this.path[index]);
+    const kept = this.findings.filter((finding) => "passwordNames" in finding || !quotes(finding));
+    this.findings.length = 0;
+    for (const finding of kept) this.findings.push(finding);
   }
 
   error(message: string): undefined {
@@ -258,6 +317,17 @@ export class Field {
 
 export function isMapping(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+/** The origin of the text that a Compose file itself has at this path. */
+function originOf({ name: file }: ComposeFile, path: Finding["path"]): Origin {
+  const [section, owner, key, variable] = path;
+  const name = section !== "services"
+    ? `${section}.${owner}`
+    : key === "environment"
+    ? `${variable}`
+    : `${owner}.${key}`;
+  return { name, file, isComposeFile: true, passwords: new Set() };
 }
 
 function keysOf({ file, value }: Layer): string[] {

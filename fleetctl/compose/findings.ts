@@ -21,15 +21,19 @@ export interface Problem {
   readonly message: string;
   /** Set if only a waiver that names this file accepts the loss. It is a path such as `./data/sales.db`. */
   readonly refusedFile?: string;
+  /** Set if the loss is about a password. A waiver names the variable that has it first, or the one that gets it. */
+  readonly passwordNames?: readonly [source: string, target: string];
 }
 
-type Waivable = Pick<Problem, "path" | "refusedFile">;
+type Waivable = Pick<Problem, "path" | "refusedFile" | "passwordNames">;
 
 /**
  * Returns the two `--waive` arguments that accept an unsupported Compose setting: one for this occurrence
  * (`web.privileged`), and one for all occurrences (`privileged`). For a file, they are its path with and without `./`.
  */
-export function waiversOf({ path: [section, name, key], refusedFile }: Waivable): [suggested: string, other: string] {
+export function waiversOf(setting: Waivable): readonly [suggested: string, other: string] {
+  const { path: [section, name, key], passwordNames, refusedFile } = setting;
+  if (passwordNames !== undefined) return passwordNames;
   if (refusedFile !== undefined) return [refusedFile, refusedFile.replace(/^\.\//, "")];
   if (section === "services") return [`${name}.${key}`, `${key}`];
   return [typeof name === "string" ? `${section}.${name}` : `${section}`, `${section}`];

@@ -100,7 +100,7 @@ async function readIncluded(item: Field, including: readonly string[]): Promise<
   if (names.some((name) => including.includes(resolve(name)))) return item.error("leads in a circle") ?? NOTHING;
   const folder = directory ?? dirname(resolve(names[0]));
   const variables = await readVariables({ ...file, folder }, envFiles.length > 0 ? envNames : undefined, findings);
-  const documents = await readDocuments(names, { budget: file.budget, folder, variables }, findings);
+  const documents = await readDocuments(names, { ...file, folder, variables }, findings);
   return await mergeDocuments(documents, findings, including);
 }
 

@@ -15,13 +15,13 @@ import type { Volume, WorkloadContainer } from "../../contracts/containers/podma
 import { exposedPath, exposureText } from "../../contracts/containers/workload_rules.ts";
 import { bytesOf, type ContainerFile } from "../../lib/packed_files.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { containsPassword } from "./environment.ts";
 import type { Field } from "./field.ts";
 import { reportLocalData, reportSingleDatabase } from "./local_data.ts";
 import { accessOf, readLocalFiles, type ReadOptions, statIfPresent } from "./local_files.ts";
 import { isBelow, isWithin, reportOverlap } from "./nested_mounts.ts";
 import { noteDevicePath, noteRootsFile, type Owner, reportLockedOutUser, sharedOwner } from "./owners.ts";
 import type { LocalCheckout } from "./packing.ts";
+import { type ShippedFile, shippedFiles } from "./private_passwords.ts";
 import { requireSecretTargets, type SecretFile, secretsAt } from "./secret_files.ts";
 import { parseBoolean, parseFileMode, parseMebibytes, parseNumericMode } from "./units.ts";
 
@@ -55,6 +55,8 @@ interface MountContext {
   /** The mounts of all services. */
   readonly mounts: readonly Mount[];
   readonly secretFiles: readonly SecretFile[];
+  /** Collects the local files that go into the manifest. */
+  readonly shipped: ShippedFile[];
   /** Maps a volume's name to the project's path that it replaces. Used to detect two paths that get the same name. */
   readonly folders: Map<string, string>;
   /** The project's folders and writable files that have been read, by path. */
@@ -235,7 +237,7 @@ async function convertLocalMount(mount: Mount, service: Field, context: MountCon
   if (info?.isDirectory !== false) return await convertToCheckout(local, context, "folder");
   if (isWritten) return await convertToCheckout(local, context, "file");
   reportOverlap(local, localMounts(context), "files");
-  return { files: await readMount(local, { hidden: [] }) };
+  return { files: await readMount(local, context, { hidden: [] }) };
 }
 
 /** Converts a folder or a file to a volume that carries its content. All mounts of one path get the same volume. */
@@ -246,7 +248,7 @@ async function convertToCheckout(
 ): Promise<ConvertedMounts> {
   const { field, shown, source } = mount;
   const checkout = context.checkouts.get(source)?.checkout ??
-    await (kind === "file" ? readFileCheckout(mount) : readFolderCheckout(mount, context));
+    await (kind === "file" ? readFileCheckout(mount, context) : readFolderCheckout(mount, context));
   if (!context.checkouts.has(source)) context.checkouts.set(source, { kind, field, shown, checkout });
   // The manifest repeats the files for each mount.
   field.file.budget.spendOnText(JSON.stringify(checkout));
@@ -263,8 +265,8 @@ async function convertToCheckout(
   return convertToVolume(mount, "named", name, defined({ ...sharedOwner(source, context.mounts), file, checkout }));
 }
 
-async function readFileCheckout(mount: LocalPath): Promise<Checkout> {
-  const [file] = await readMount(mount, { hidden: [] });
+async function readFileCheckout(mount: LocalPath, context: MountContext): Promise<Checkout> {
+  const [file] = await readMount(mount, context, { hidden: [] });
   if (file === undefined) return {};
   await reportSingleDatabase(mount);
   // A path in a volume cannot have these characters, and the container never sees this name.
@@ -282,7 +284,11 @@ async function readFolderCheckout(mount: LocalPath, context: MountContext): Prom
   mount.field.file.budget.spend({ sizeBytes: candidates.length * views.flat().length });
   const hidden = candidates.filter((path) => views.every((view) => isHidden(path, view)));
   const tooLarge: string[] = [];
-  const files = await readMount(mount, { hidden, isCheckout: true, onTooLarge: (path) => tooLarge.push(path) });
+  const files = await readMount(mount, context, {
+    hidden,
+    isCheckout: true,
+    onTooLarge: (path) => tooLarge.push(path),
+  });
   const paths = files.map(({ target }) => posix.relative(mount.target, target));
   if (mount.isWritten) await reportLocalData(mount, paths, tooLarge);
   if (files.length === 0) return {};
@@ -323,11 +329,12 @@ function isHidden(path: string, hidden: readonly string[]): boolean {
 }
 
 /** Reads the files of a mount, except hidden files and those of secrets. */
-async function readMount(mount: LocalPath, options: ReadOptions): Promise<ContainerFile[]> {
+async function readMount(mount: LocalPath, context: MountContext, options: ReadOptions): Promise<ContainerFile[]> {
   const { field, isPresent, shown, source, target } = mount;
   if (!isPresent) return [];
   const hidden = [...options.hidden, ...mount.secretPaths];
   const files = checkFiles(field, await readLocalFiles(source, target, field, { ...options, hidden }));
+  context.shipped.push(...shippedFiles(mount, files));
   if (files.length > 0 && shown.startsWith("../")) field.note("outsideProject", shown);
   return files;
 }
@@ -335,7 +342,6 @@ async function readMount(mount: LocalPath, options: ReadOptions): Promise<Contai
 function checkFiles(field: Field, files: ContainerFile[]): ContainerFile[] {
   for (const file of files) {
     const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytesOf(file));
-    if (containsPassword(text)) field.note("passwordFile", file.target);
     // Linux cannot run a script that has a byte order mark before `#!`. A CRLF line ending breaks it too, because the
     // CR becomes part of the interpreter's name.
     if (/^(?:\uFEFF#!|#![^\n]*\r\n)/.test(text)) field.note("windowsScript", file.target);
@@ -351,7 +357,7 @@ function configTarget(item: Field): string {
 async function readConfigFiles(
   item: Field,
   service: Field,
-  { root, secretFiles }: MountContext,
+  { root, secretFiles, shipped }: MountContext,
 ): Promise<ContainerFile[]> {
   const source = (item.isMapping ? item.get("source") : item).text() ?? "";
   const target = configTarget(item);
@@ -359,8 +365,7 @@ async function readConfigFiles(
   const declared = root.get("configs").get(source);
   declared.get("name");
   const [file, variable] = [declared.get("file"), declared.get("environment")];
-  const content = declared.get("content").text() ??
-    variable.read((name) => variable.file.budget.spendOnText(variable.file.variables.get(name)));
+  const content = declared.get("content").text() ?? variable.readVariable();
   if (content !== undefined) return checkFiles(item, [{ target, ...access, content }]);
   const path = file.read((name) => resolve(file.file.folder, name));
   if (path === undefined || await statIfPresent(path) === undefined) {
@@ -370,6 +375,7 @@ async function readConfigFiles(
   const secrets = await secretsAt(path, secretFiles);
   requireSecretTargets({ field: item, target }, service, secrets);
   const files = await readLocalFiles(path, target, file, { hidden: secrets.map(({ inner }) => inner) });
+  shipped.push(...shippedFiles({ field: item, source: path, target }, files));
   return checkFiles(item, files).map((found) => ({ ...found, ...access }));
 }
 

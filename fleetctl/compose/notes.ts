@@ -49,6 +49,8 @@ const STEPS = {
   volume: "the data is kept in these volumes, which outlast their containers and start without Docker's data; to " +
     "bring that along, see docs/guides/move-from-compose.md",
   externalVolume: "a device that lacks an external volume creates an empty one",
+  privatePassword: "these passwords are not in Git, so they come from secrets; their files no longer deliver them, " +
+    "so run each command now, and again whenever the password changes",
   passwordVariable: "these variables look like passwords, and manifests are not secret",
   passwordFile: "these files seem to hold a password or key, and manifests are not secret; mount them under the " +
     `service's secrets instead; see ${GUIDE}#variables-and-passwords`,

@@ -7,11 +7,12 @@ import { dirname, resolve } from "node:path";
 import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import { Budget, conversionError } from "./budget.ts";
 import { type ComposeDocument, readDocuments } from "./documents.ts";
-import { readVariables } from "./env_files.ts";
+import { flagVariables, readVariables } from "./env_files.ts";
 import { Field } from "./field.ts";
 import type { Finding } from "./findings.ts";
 import { statIfPresent } from "./local_files.ts";
 import { mergeDocuments } from "./merge.ts";
+import { textOf, valueOf } from "./values.ts";
 
 export interface ProjectOptions {
   readonly name: string;
@@ -36,16 +37,17 @@ interface Project {
  * @throws {FleetError} `E_USAGE` or `E_MANIFEST` if a file cannot be read at all
  */
 export async function readProject(options: ProjectOptions, findings: Finding[]): Promise<Project> {
-  const folder = dirname(resolve(options.files[0] ?? ""));
+  const [project = ""] = options.files;
+  const folder = dirname(resolve(project));
   const budget = new Budget(options.files.join(", "));
   const variables = await readVariables(
-    { budget, folder, variables: options.env ?? new Map() },
+    { budget, folder, variables: flagVariables(options.env) },
     options.envFile,
     findings,
   );
-  const documents = await readDocuments(options.files, { budget, folder, variables }, findings);
-  if (!variables.get("COMPOSE_PROJECT_NAME")) {
-    variables.set("COMPOSE_PROJECT_NAME", projectName(documents, options.name, findings));
+  const documents = await readDocuments(options.files, { budget, folder, project, variables }, findings);
+  if (!variables.get("COMPOSE_PROJECT_NAME")?.length) {
+    variables.set("COMPOSE_PROJECT_NAME", valueOf(projectName(documents, options.name, findings)));
   }
   const merged = await mergeDocuments(documents, findings);
   const root = new Field([], merged.layers, findings);
@@ -56,7 +58,7 @@ export async function readProject(options: ProjectOptions, findings: Finding[]):
     findings.push({ kind: "note", topic: "unreadOverride", place: override, path: [], message: "" });
   }
 
-  const profiles = options.profile ?? variables.get("COMPOSE_PROFILES")?.split(",").map((name) => name.trim()) ?? [];
+  const profiles = options.profile ?? textOf(variables.get("COMPOSE_PROFILES") ?? []).match(/[^\s,]+/g)?.slice() ?? [];
   const all = root.get("services");
   // If an `include` has failed, its error explains the missing services better.
   const hasFailed = findings.some(({ kind, path }) => kind === "error" && path[0] === "include");

@@ -8,6 +8,7 @@
  */
 import { INVISIBLE, invisibleName } from "../../lib/config/written_text.ts";
 import type { Budget } from "./budget.ts";
+import { type Origin, type Piece, textOf, type Value, valueOf } from "./values.ts";
 
 /** Maximum length of an expanded value, in characters. It stops exponential growth, and no manifest could fit more. */
 const EXPANDED_MAX_CHARS = 1_024 * 1_024;
@@ -15,7 +16,7 @@ const EXPANDED_MAX_CHARS = 1_024 * 1_024;
 const NESTING_MAX = 32;
 
 export interface Variables {
-  get(name: string): string | undefined;
+  get(name: string): Value | undefined;
   /** Called for a variable that has neither a value nor a default, and so becomes empty. */
   onUnset(name: string): void;
   /** Called for a variable that has no value, and so takes its default. */
@@ -29,21 +30,41 @@ const BRACED_REGEXP = /^([A-Za-z_]\w*)(?:(:?)([-+?])(.*))?$/s;
 /**
  * Replaces the variable references in a text with their values.
  *
+ * @param origin Where the text is written
  * @throws {SyntaxError} for a malformed reference, or a required variable without a value
  */
-export function interpolate(text: string, variables: Variables, depth = 0): string {
+export function interpolate(text: string, variables: Variables, origin?: Origin, depth = 0): Value {
   if (depth > NESTING_MAX) throw new SyntaxError(`nests variables deeper than ${NESTING_MAX} levels`);
   variables.budget.spendOnText(text);
-  let result = "";
+  const result: Piece[] = [];
+  let length = 0;
+  const append = (value: Value) => {
+    for (const piece of value) {
+      const last = result.at(-1);
+      if (last === undefined || last.origin !== piece.origin) result.push(piece);
+      else result[result.length - 1] = { ...last, text: last.text + piece.text };
+      length += piece.text.length;
+    }
+  };
+  const expand = (operand: string) => interpolate(operand, variables, origin, depth + 1);
   let end = 0;
   for (const { 0: start, 1: bareName, index } of text.matchAll(REFERENCE_REGEXP)) {
     if (index < end) continue;
-    result += text.slice(end, index);
+    append(valueOf(text.slice(end, index), origin));
     end = start === "${" ? closingBrace(text, index + 1) + 1 : index + start.length;
-    result += start === "$$" ? "$" : substitute(bareName ?? text.slice(index + 2, end - 1), variables, depth);
-    if (result.length > EXPANDED_MAX_CHARS) throw new SyntaxError(`expands to over ${EXPANDED_MAX_CHARS} characters`);
+    const reference = bareName ?? text.slice(index + 2, end - 1);
+    append(start === "$$" ? valueOf("$", origin) : substitute(reference, variables, expand));
+    if (length > EXPANDED_MAX_CHARS) throw new SyntaxError(`expands to over ${EXPANDED_MAX_CHARS} characters`);
   }
-  return result + text.slice(end);
+  append(valueOf(text.slice(end), origin));
+  return result;
+}
+
+/** Looks a variable up, and counts its value towards the project's size limit. */
+export function useVariable(name: string, { budget, get }: Pick<Variables, "budget" | "get">): Value | undefined {
+  const value = get(name);
+  budget.spend({ uses: value?.length || 1, sizeBytes: textOf(value ?? []).length });
+  return value;
 }
 
 function closingBrace(text: string, opening: number): number {
@@ -55,24 +76,24 @@ function closingBrace(text: string, opening: number): number {
   throw new SyntaxError("has a ${ without its }; write $$ for a dollar sign");
 }
 
-function substitute(reference: string, variables: Variables, depth: number): string {
+function substitute(reference: string, variables: Variables, expand: (operand: string) => Value): Value {
   const [, name, colon, operator, operand = ""] = BRACED_REGEXP.exec(reference) ?? [];
   if (name === undefined) throw new SyntaxError("has a ${…} that Compose does not know; write $$ for a dollar sign");
-  const value = variables.get(name);
-  const isSet = value !== undefined && (value !== "" || !colon);
-  const other = () => interpolate(operand, variables, depth + 1);
-  if (operator === "+") return isSet ? other() : "";
-  if (isSet) return variables.budget.spendOnText(value);
+  const value = useVariable(name, variables);
+  const isSet = value !== undefined && (value.length > 0 || !colon);
+  if (operator === "+") return isSet ? expand(operand) : [];
+  if (isSet) return value;
   if (operator === "-") {
     variables.onDefault?.(name);
-    return other();
+    return expand(operand);
   }
+  // The author's message is shown as written, because its variables could be passwords.
   if (operator === "?") {
-    throw new SyntaxError(`needs a value for ${name}${operand && ` (${other()})`}; pass --env ${name}=VALUE`);
+    throw new SyntaxError(`needs a value for ${name}${operand && ` (${operand})`}; pass --env ${name}=VALUE`);
   }
   variables.budget.spendOnText(name);
   variables.onUnset(name);
-  return "";
+  return [];
 }
 
 /**
@@ -91,11 +112,12 @@ const CONTROLS: Readonly<Record<string, string>> = { a: "\x07", b: "\b", f: "\f"
  * Parses `.env` or an `env_file`. A value can refer to variables from `outer` or from earlier lines. If both define a
  * name, `outer` wins.
  *
+ * @param file The file's path
  * @throws {SyntaxError} with the number of the line
  */
-export function parseEnvFile(source: string, outer: Variables): Map<string, string> {
+export function parseEnvFile(source: string, outer: Variables, file: string): Map<string, Value> {
   const text = source.replace(/^\ufeff/gm, "").replace(/\r\n?/g, "\n");
-  const values = new Map<string, string>();
+  const values = new Map<string, Value>();
   const variables = { ...outer, get: (name: string) => outer.get(name) ?? values.get(name) };
   for (let index = 0; index < text.length;) {
     try {
@@ -104,11 +126,12 @@ export function parseEnvFile(source: string, outer: Variables): Map<string, stri
       if (found === null) throw new SyntaxError(lineProblem(text.slice(index).split("\n", 1).join()));
       const { name, quote, quoted = "", plain = "" } = found.groups ?? {};
       if (name !== undefined) {
+        const origin = { name, file, passwords: new Set<string>() };
         const value = !/[=:]/.test(found[0])
-          ? outer.budget.spendOnText(outer.get(name))
+          ? useVariable(name, outer)
           : quote === "'"
-          ? quoted.replaceAll("\\'", "'")
-          : interpolate(quote ? expandEscapes(quoted) : plain.split(" #", 1).join().trimEnd(), variables);
+          ? valueOf(quoted.replaceAll("\\'", "'"), origin)
+          : interpolate(quote ? expandEscapes(quoted) : plain.split(" #", 1).join().trimEnd(), variables, origin);
         if (value !== undefined) values.set(name, value);
       }
       index += found[0].length;

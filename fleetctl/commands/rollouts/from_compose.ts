@@ -22,6 +22,7 @@ const HELP = `
 The command needs no fleet. It names each Compose key that it cannot convert on standard error. If dropping a key
 would change what the stack does, the command prints no manifest until you pass --waive for that key.
 Variables come from .env and --env, never from your shell.
+A password that is not in Git stays out of the manifest: its variable gets a secret, or the command refuses it.
 
 The Compose file can say which devices get it, and when. Each of these keys is optional:
   ${EXTENSION_KEY}:
@@ -67,7 +68,7 @@ export function addFromCompose(deployment: Command, runner: CommandRunner): void
     )
     .option(
       "--waive <key>",
-      "drop the unsupported key [SERVICE.]KEY, although the stack then behaves differently, or ship the database at this path; repeatable",
+      "drop the unsupported key [SERVICE.]KEY, although the stack then behaves differently, or ship the refused file or variable of this name; repeatable",
       collect,
     )
     .addHelpText("after", HELP)

@@ -369,10 +369,11 @@ Deno.test("from-compose points out passwords without repeating them, and reads n
   const { first, err } = await converted(
     web(
       `environment: [DB_PASSWORD=hunter2, "URL=sql://app:hunter2@db", PASSWORD_FILE=/run/secrets/db, TOKEN=hunter2],
-      secrets: [db, {source: tls, target: /etc/key}], volumes: ["./app.ini:/app.ini:ro"]`,
-      "secrets: {db: {file: ./missing}, tls: {external: true, name: site-key}}",
+      secrets: [db, {source: tls, target: /etc/key}], configs: [app]`,
+      "secrets: {db: {file: ./missing}, tls: {external: true, name: site-key}}\n" +
+        'configs: {app: {content: "password = hunter2"}}',
     ),
-    { "app.ini": "[db]\npassword = hunter2" },
+    {},
     "--secret web.TOKEN=token",
   );
   assertEquals(first.secrets, [{ name: "db" }, { name: "site-key", target: "/etc/key" }, {
@@ -383,7 +384,7 @@ Deno.test("from-compose points out passwords without repeating them, and reads n
     "DB_PASSWORD",
     "URL",
   ]);
-  assertEquals(noted(err, "mount them under the service's secrets instead"), ["web: /app.ini"]);
+  assertEquals(noted(err, "mount them under the service's secrets instead"), ["the config app"]);
   assertStringIncludes(err, "fleetctl secret set db-password --group edge");
   assert(!err.includes("hunter2"));
 });
