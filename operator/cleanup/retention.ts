@@ -28,6 +28,12 @@ import { trimHistory } from "./trim_history.ts";
  */
 export const MARKER_MIN_AGE_MS = 15 * 60_000;
 
+/**
+ * How many delete markers of its desired state a device keeps. It downloads them, at about 150 bytes each, whenever it
+ * lists its entries.
+ */
+const DESIRED_MARKERS_KEPT = 200;
+
 /** Tells whether the cleanup must keep a key's entry. */
 export type IsNeeded = (key: string) => boolean;
 
@@ -41,6 +47,11 @@ export interface Retention {
    * oldest as make room. Set it if a deleted value that returns would be acted on, or if NATS expires the entries.
    */
   readonly keepsMarkers?: true;
+  /**
+   * How many of each device's newest delete markers a routine sweep keeps. A crowded bucket loses these too, but only as
+   * many of the oldest as make room.
+   */
+  readonly markersPerDevice?: number;
   /**
    * If set, the bucket's newest entry is never purged. Purging it would make the bucket appear to go back to an older
    * revision, which readers would mistake for a lagging replica.
@@ -72,9 +83,8 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
       { bucket: statusBucket, keepsMarkers: true, neededOfDevice: (id) => neededResults(context, intentBucket, id) },
       { bucket: intentBucket, keepsMarkers: true, neededMarkers: () => neededIntentMarkers(context) },
     ]),
-    // This bucket needs no delete markers. Each device is also told how many deployments it should have, so it notices
-    // a removal without a marker. The operator deletes an entry that returns.
-    { bucket: BUCKETS.desiredState },
+    // A device would start an entry that returns, and the operator deletes nothing for a device on hold.
+    { bucket: BUCKETS.desiredState, markersPerDevice: DESIRED_MARKERS_KEPT },
     {
       bucket: BUCKETS.resources,
       keepsMarkers: true,

@@ -194,13 +194,17 @@ class Sweep {
 
   async run(isCrowded: boolean): Promise<{ purged: number; hasMore: boolean }> {
     if (this.#rule.makeRoom !== undefined) return { purged: await this.#rule.makeRoom(), hasMore: false };
-    const { filter = ">", keepsMarkers, keepsNewest, neededMarkers, neededOfDevice } = this.#rule;
+    const { filter = ">", keepsNewest, markersPerDevice, neededMarkers, neededOfDevice } = this.#rule;
+    const keepsMarkers = this.#rule.keepsMarkers ?? (isCrowded && markersPerDevice !== undefined);
+    const isSurplus = keepsMarkers || markersPerDevice === undefined
+      ? () => true
+      : await this.#surplusMarkers(filter, markersPerDevice);
     const untilMs = this.#context.time.nowMs() - MARKER_MIN_AGE_MS;
     const isNeeded = await neededMarkers?.();
     const markers: ListedEntry[] = [];
     const bytesByDevice = new Map<string, number>();
     const lastRevision = await this.#list(filter, (entry) => {
-      if (entry.deleted && entry.receivedAtMs <= untilMs && !isNeeded?.(entry.key)) {
+      if (entry.deleted && isSurplus(entry.key) && entry.receivedAtMs <= untilMs && !isNeeded?.(entry.key)) {
         if (markers.length < SWEEP_ENTRIES_MAX) markers.push(entry);
       } else if (isCrowded && neededOfDevice !== undefined) {
         const [id] = splitKey(entry.key);
@@ -215,6 +219,24 @@ class Sweep {
       return { purged, hasMore: !keepsMarkers || await this.#excessBytes() > 0 };
     }
     return { purged: purged + await this.#trimLargest(bytesByDevice), hasMore: false };
+  }
+
+  /**
+   * Counts each device's delete markers, which takes far less memory than holding them all.
+   *
+   * @returns a function to call once with the key of each marker, oldest first. It tells whether the device has at least
+   * `keptCount` newer markers
+   */
+  async #surplusMarkers(filter: string, keptCount: number): Promise<(key: string) => boolean> {
+    const counts = new Map<string, number>();
+    const add = (key: string, change: number) => {
+      const [id] = splitKey(key);
+      const count = (counts.get(id) ?? 0) + change;
+      counts.set(id, count);
+      return count;
+    };
+    await this.#list(filter, ({ deleted, key }) => deleted && add(key, 1));
+    return (key) => add(key, -1) >= keptCount;
   }
 
   /**

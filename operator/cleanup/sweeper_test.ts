@@ -72,8 +72,8 @@ async function open(changes: Partial<SweeperContext> = {}) {
 Deno.test("a bucket with room loses its old markers, unless a value that returned would be acted on", async () => {
   const world = await open();
   const names = BUCKET_SPECS.filter(({ maxAgeS }) => maxAgeS === undefined).map(({ name }) => name)
-    // Nothing leaves a marker among the package lists.
-    .filter((name) => name !== BUCKETS.devicePackages);
+    // Nothing leaves a marker among the package lists, and the desired state has a rule of its own.
+    .filter((name) => name !== BUCKETS.devicePackages && name !== BUCKETS.desiredState);
   for (const name of names) {
     world.put(name, ["value"]);
     world.delete(name, ["old", "newest"]);
@@ -89,7 +89,20 @@ Deno.test("a bucket with room loses its old markers, unless a value that returne
   assertEquals(world.reads.filter((name) => KEEPING.includes(name)), []);
 });
 
-for (const name of KEEPING) {
+Deno.test("each device keeps the newest 200 markers of its desired state, however old they are", async () => {
+  const world = await open();
+  const keysOf = (id: string, count: number) => Array.from({ length: count }, (_, index) => `${id}.${999 - index}`);
+  const [below, at, above] = [keysOf("below", 199), keysOf("at", 200), keysOf("above", 201)];
+  world.put(BUCKETS.desiredState, ["at.value"]);
+  world.delete(BUCKETS.desiredState, [...below, ...at, ...above]);
+  world.fillTo(BUCKETS.desiredState, 10);
+  for (const afterMs of [SWEEP_INTERVAL_MS, 10 * 365 * 24 * 3_600_000]) {
+    await world.checkAfter(afterMs);
+    assertEquals(world.keys(BUCKETS.desiredState), ["at.value", ...below, ...at, ...above.slice(1)]);
+  }
+});
+
+for (const name of [...KEEPING, BUCKETS.desiredState]) {
   Deno.test(`${name} loses markers only when crowded: the oldest, and only until it has room`, async () => {
     const world = await open();
     const keys = Array.from({ length: 1_000 }, (_, index) => `k${1_999 - index}`);
