@@ -10,6 +10,7 @@ import {
   deploymentStatusFilter,
   deviceKey,
   documentMaxBytes,
+  generationKey,
   meteringKey,
   runFilter,
   splitSystemUpgradeKey,
@@ -56,6 +57,7 @@ import { changesWithWorkloads, rolloutsWithWorkloads } from "../history/workload
 import type { HeartbeatTime } from "../liveness/liveness.ts";
 import {
   decodeEntry,
+  type DeploymentListing,
   type DeploymentOnDevice,
   type DeploymentScope,
   type DeviceReport,
@@ -118,7 +120,7 @@ export async function readHeartbeatTimes(
   return { found };
 }
 
-export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise<Listing<DeploymentOnDevice[]>> {
+export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise<DeploymentListing> {
   const filter = "deviceId" in scope ? deploymentStatusFilter(scope.deviceId) : `*.${scope.deploymentId}`;
   const desired = await readDesiredEntries(await bus.bucket(BUCKETS.desiredState), filter);
   const statuses = await snapshotMap(await bus.bucket(BUCKETS.deploymentStatus), filter);
@@ -128,7 +130,8 @@ export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise
     ...desired.get(key) ?? { desired: { kind: "absent" as const }, entry: undefined },
     status: decodeEntry(statuses.get(key), deploymentStatus, DEPLOYMENT_STATUS_MAX_BYTES),
   }));
-  return { found };
+  const isUncounted = "deviceId" in scope && !desired.has(generationKey(scope.deviceId));
+  return isUncounted ? { found, isUncounted } : { found };
 }
 
 /**

@@ -149,17 +149,24 @@ Deno.test("a generation is valid if it counts the entries and is newer than all 
 
 Deno.test("a device gets its first generation once it has work to do and all of it is known", () => {
   const all = facts([deployment("web")], ["deleted"]);
-  const reports = (...uids: [string, string?][]) =>
-    new Map(uids.map(([uid, name]) => [uid, name === undefined ? {} : { name }]));
-  assertEquals(firstGeneration(storedState({}), reports(), all), "needless");
-  assertEquals(firstGeneration(storedState({ web: {} }), reports(), all), "due");
-  assertEquals(firstGeneration(storedState({ web: {} }), reports(["uid-of-web", "web"]), all), "due");
+  const first = (present: StoredDesiredState, ...reports: [string, string?][]) => {
+    const names = new Map(reports.map(([uid, name]) => [uid, name === undefined ? {} : { name }]));
+    return firstGeneration(present, names, all, { deletes: [], withheld: [] });
+  };
+  assertEquals(first(storedState({})), "needless");
+  assertEquals(first(storedState({ web: {} }), ["uid-of-web", "web"]), "due");
   // Out of its group, deleted, or replaced by another one of its name.
-  assertEquals(firstGeneration(storedState({}), reports(["uid-of-web", "web"]), all), "due");
-  assertEquals(firstGeneration(storedState({}), reports(["uid-of-deleted", "deleted"], ["old", "web"]), all), "due");
+  assertEquals(first(storedState({}), ["uid-of-web", "web"]), "due");
+  assertEquals(first(storedState({}), ["uid-of-deleted", "deleted"], ["old", "web"]), "due");
   // Nobody knows it, or it does not say what it is.
-  assertEquals(firstGeneration(storedState({ web: {} }), reports(["lost", "lost"]), all), "wait");
-  assertEquals(firstGeneration(storedState({}), reports(["uid-of-deleted", "deleted"], ["nameless"]), all), "wait");
+  assertEquals(first(storedState({ web: {} }), ["uid-of-web", "web"], ["lost", "lost"]), "unknown");
+  assertEquals(first(storedState({}), ["uid-of-deleted", "deleted"], ["nameless"]), "unknown");
+});
+
+Deno.test("a device that loses its only entry before it has reported gets its first generation", () => {
+  const all = facts([], ["web"]);
+  const plan = planAtOnce(EDGE, all, storedState({ web: {} }));
+  assertEquals(firstGeneration(storedState({}), new Map(), all, plan), "due");
 });
 
 Deno.test("a generation continues above the highest that devices have seen", () => {
@@ -170,10 +177,13 @@ Deno.test("a generation continues above the highest that devices have seen", () 
   assertEquals(nextGeneration(storedState({}), false, 0), { generation: 1, entries: 0 });
 });
 
-Deno.test("a device gets no first generation while it may run a deployment for which it has no entry yet", () => {
-  const [all, present] = [facts([deployment("web"), deployment("db")]), storedState({ db: {} })];
-  const { withheld } = planEntries(EDGE, all, present, () => ({}));
-  const first = (...names: string[]) =>
-    firstGeneration(present, new Map(names.map((name) => [`uid-of-${name}`, { name }])), all, withheld);
-  assertEquals([first(), first("web"), first("db", "web"), first("db")], ["wait", "wait", "wait", "due"]);
+Deno.test("a device gets no first generation until each of its deployments has an entry and a report", () => {
+  const all = facts([deployment("web"), deployment("db")]);
+  const outcomes = (present: StoredDesiredState) =>
+    [[], ["web"], ["db"], ["db", "web"]].map((names) => {
+      const reports = new Map(names.map((name) => [`uid-of-${name}`, { name }]));
+      return firstGeneration(present, reports, all, planEntries(EDGE, all, present, () => ({})));
+    });
+  assertEquals(outcomes(storedState({ db: {} })), ["wait", "wait", "wait", "wait"]);
+  assertEquals(outcomes(storedState({ db: {}, web: {} })), ["wait", "wait", "wait", "due"]);
 });

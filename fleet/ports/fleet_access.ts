@@ -72,6 +72,15 @@ export interface DeploymentOnDevice {
   readonly status: Reported<DeploymentStatus>;
 }
 
+/** What devices should run and what they report. */
+export interface DeploymentListing extends Listing<readonly DeploymentOnDevice[]> {
+  /**
+   * Set in the listing of one device that has no generation document. That device has not been told that its list of
+   * deployments is complete, so it removes none.
+   */
+  readonly isUncounted?: boolean;
+}
+
 /** A device's status for one deployment, with the time of its arrival. */
 export interface ReceivedStatus extends DeploymentStatus {
   /** When the broker received the status, by its own clock. */
@@ -231,7 +240,7 @@ export interface FleetAccess {
    * Reads what devices should run and what they report, for one device or one deployment. The result is sorted by
    * device, then by deployment UID.
    */
-  deployments(scope: DeploymentScope): Promise<Listing<readonly DeploymentOnDevice[]>>;
+  deployments(scope: DeploymentScope): Promise<DeploymentListing>;
   /** Reads these devices' deployment statuses, by device id and sorted by deployment name. Skips unreadable ones. */
   deploymentStatuses(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, readonly ReceivedStatus[]>>>;
   /**

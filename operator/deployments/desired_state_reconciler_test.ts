@@ -74,6 +74,18 @@ class World {
     return this.operator.reconcile("desired-state", id);
   }
 
+  /** Lets the device report on a deployment, as the watch would show it. */
+  report(id: string, name: string, uid = this.cache.named(name)?.uid ?? ""): void {
+    this.cache.putReport(id, uid, { revision: 1, receivedAtMs: 1, phase: "ready", generation: 1, name });
+  }
+
+  /** Gives the device its entry of a deployment, lets it report, and then gives it its generation. */
+  async deliver(id: string, name: string): Promise<void> {
+    await this.reconcile(id);
+    this.report(id, name);
+    await this.reconcile(id);
+  }
+
   async device(id: string, groups: string[] = ["edge"]): Promise<void> {
     await this.store.create("Device", { name: id, labels: {}, spec: { groups } });
     await this.see(id);
@@ -140,15 +152,16 @@ class World {
   }
 }
 
-Deno.test("a device is assigned once, entries before the generation", async () => {
+Deno.test("a device is assigned once, and gets its first generation when it has reported", async () => {
   const world = await World.open();
   await world.device("d1");
   assertEquals(await world.reconcile("d1"), null);
   assertEquals(await world.desired("d1"), []);
   await world.deployment("web");
   await world.seeDeployment("web");
-  assertEquals(await world.reconcile("d1"), null);
-  assertEquals(await world.desired("d1"), ["#1", "web 1"]);
+  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [null, ["web 1"]]);
+  world.report("d1", "web");
+  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [null, ["#1", "web 1"]]);
   const bucket = await world.bus.bucket(BUCKETS.desiredState);
   const { lastRevision } = await bucket.snapshot(">", () => {});
   assertEquals(await world.reconcile("d1"), null);
@@ -185,7 +198,7 @@ Deno.test("a deployment that was deleted unseen is not written, and one that cam
   await world.deployment("db");
   await world.seeDeployment("web");
   await world.seeDeployment("db");
-  await world.reconcile("d1");
+  await world.deliver("d1", "db");
   assertEquals(await world.desired("d1"), ["#1", "db 1"]);
   // It leaves the group's devices and comes back, and the watch has reported the first half.
   await world.deployment("db", { allowedGroups: ["core"], acknowledgedHold: "removal-2" });
@@ -203,6 +216,8 @@ Deno.test("losing a write race to another operator triggers another reconcile", 
   await world.device("d1");
   await world.deployment("web");
   await world.seeDeployment("web");
+  await world.reconcile("d1");
+  world.report("d1", "web");
   const bucket = await world.bus.bucket(BUCKETS.desiredState);
   await bucket.put("d1._generation", new TextEncoder().encode("{}"));
   assertEquals(await world.reconcile("d1"), LOST_RACE_PAUSE_MS);
@@ -224,41 +239,38 @@ Deno.test("another operator's write that overtakes the response to a write stays
       overtaken = { token: key.slice("d1.".length), revision: await world.overtake(bucket, key, value) };
       return written;
     };
+    if (isGeneration) {
+      await world.reconcile("d1");
+      world.report("d1", "web");
+    }
     assertEquals(await world.reconcile("d1"), LOST_RACE_PAUSE_MS);
     assertEquals(world.cache.desiredRevision("d1", overtaken.token), overtaken.revision);
+    world.report("d1", "web");
     assertEquals([await world.reconcile("d1"), await world.desired("d1")], [null, ["#1", "web 1"]]);
   }
 });
 
-Deno.test("no entry is withdrawn under a generation that another operator has just written again", async () => {
+Deno.test("a device has no generation while an entry can be withdrawn, or has been, whatever else it reports", async () => {
   const world = await World.open();
   await world.device("d1");
-  await world.deployment("web");
-  await world.seeDeployment("web");
-  await world.reconcile("d1");
-  const bucket = await world.replaceableBucket(BUCKETS.desiredState);
-  const generation = await bucket.get("d1._generation");
-  assert(generation !== null);
-  const remove = bucket.delete.bind(bucket);
-  bucket.delete = async (key, revision) => {
-    const removed = await remove(key, revision);
-    if (key === generation.key) await world.overtake(bucket, key, generation.value);
-    return removed;
-  };
+  for (const name of ["db", "web"]) {
+    await world.deployment(name);
+    await world.seeDeployment(name);
+  }
+  await world.deliver("d1", "db");
+  assertEquals(await world.desired("d1"), ["db 1", "web 1"]);
   // The device has never been online, so the pause withdraws its entry.
   await world.deployment("web", { paused: true });
   await world.seeDeployment("web");
-  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [LOST_RACE_PAUSE_MS, ["#1", "web 1"]]);
-  bucket.delete = remove;
-  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [null, []]);
+  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [null, ["db 1"]]);
+  await world.store.delete("FleetDeployment", "web");
+  await world.seeDeployment("web");
+  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [null, ["#1", "db 1"]]);
 });
 
 Deno.test("nothing is removed while a device's groups are unknown", async () => {
   const world = await World.open();
-  await world.device("d1");
-  await world.deployment("web");
-  await world.seeDeployment("web");
-  await world.reconcile("d1");
+  await running(world);
   const away = () => Promise.reject(new FleetError("away", { code: "E_GROUPS", retry: "transient" }));
   world.groups = scriptedGroups(away);
   await assertRejects(() => world.reconcile("d1"), FleetError, "away");
@@ -277,11 +289,7 @@ Deno.test("a device whose groups were revoked at the source gets nothing new, ev
 
 Deno.test("a device without a resource keeps its entries, unless it was seen deleted and is offline", async () => {
   const world = await World.open();
-  await world.device("d1");
-  await world.deployment("web");
-  await world.seeDeployment("web");
-  await world.reconcile("d1");
-  const uid = (await world.store.get("FleetDeployment", "web"))?.metadata.uid ?? "";
+  const uid = await running(world);
   const reports = await world.bus.bucket(BUCKETS.deploymentStatus);
   const revision = await reports.put(deploymentStatusKey("d1", uid), new TextEncoder().encode("{}"));
   world.cache.putReport("d1", uid, { revision, receivedAtMs: 1, phase: "pending" });
@@ -308,9 +316,7 @@ Deno.test("a device without a resource keeps its entries, unless it was seen del
 Deno.test("a device gets its first generation only while nothing suggests total data loss", async () => {
   const world = await World.open();
   await world.device("d1", []);
-  const report = (uid: string, name: string) =>
-    world.cache.putReport("d1", uid, { revision: 1, receivedAtMs: 1, phase: "ready", generation: 1, name });
-  report("uid-of-lost", "lost");
+  world.report("d1", "lost", "uid-of-lost");
   await world.reconcile("d1");
   assertEquals(await world.desired("d1"), []);
   // Something is placed again, and what the device runs beside it is still unknown.
@@ -318,7 +324,7 @@ Deno.test("a device gets its first generation only while nothing suggests total 
   await world.device("d1");
   await world.deployment("web");
   await world.seeDeployment("web");
-  await world.reconcile("d1");
+  await world.deliver("d1", "web");
   assertEquals(await world.desired("d1"), ["web 1"]);
   // Applied and deleted: now it is known to be gone.
   world.operator.storeEvent("FleetDeployment", { kind: "delete", name: "lost" });
@@ -357,10 +363,8 @@ async function running(world: World): Promise<string> {
   await world.device("d1");
   await world.deployment("web");
   await world.seeDeployment("web");
-  await world.reconcile("d1");
-  const uid = world.cache.named("web")?.uid ?? "";
-  world.cache.putReport("d1", uid, { revision: 1, receivedAtMs: 1, phase: "ready", generation: 1, name: "web" });
-  return uid;
+  await world.deliver("d1", "web");
+  return world.cache.named("web")?.uid ?? "";
 }
 
 /** The Device is back without groups, and the watch of deployments has noticed nothing. */
@@ -419,7 +423,11 @@ Deno.test("a generation does not leave out an entry that was lost during the rec
   await world.seeDeployment("db");
   world.groups = scriptedGroups(
     () => Promise.resolve(["edge"]),
-    () => loseDesiredState(world, uid).then(() => ["edge"]),
+    async () => {
+      await loseDesiredState(world, uid);
+      world.report("d1", "db");
+      return ["edge"];
+    },
   );
   assertEquals([await world.reconcile("d1"), await world.desired("d1")], [LOST_RACE_PAUSE_MS, ["db 1"]]);
   world.groups = deviceSpecGroups;
@@ -442,7 +450,7 @@ Deno.test("many devices that get or lose a deployment at once share the reads of
     await Promise.all(ids.map((id) => world.reconcile(id)));
     return reads.filter((read) => read !== "Device");
   }
-  assertEquals([await reconcileAll(), await world.desired("d9")], [["FleetDeployment"], ["#1", "web 1"]]);
+  assertEquals([await reconcileAll(), await world.desired("d9")], [["FleetDeployment"], ["web 1"]]);
   await world.store.delete("FleetDeployment", "web");
   await world.seeDeployment("web");
   assertEquals([await reconcileAll(), await world.desired("d9")], [["FleetDeployment"], ["#0"]]);

@@ -29,6 +29,7 @@ import type { DeviceDetails } from "../description/sections.ts";
 import { shutdownAdvice } from "./shutdown_advice.ts";
 import { PIN_OR_WAIT, SYSTEM_PROBLEMS } from "./system_problems.ts";
 import { stopAdvice } from "./stop_advice.ts";
+import { waitingRemovalAdvice } from "./waiting_removal.ts";
 import { registryLimitAdvice, savedEditsAdvice, workloadAdvice } from "./workload_advice.ts";
 
 /**
@@ -73,6 +74,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     ...failedDeployments,
     failedDeployments.length === 0 ? applicationDownAdvice(details) : undefined,
     ...awaitedDeployments(details),
+    waitingRemovalAdvice(details),
     ...stopAdvice(details),
     ...registryLimitAdvice(details),
     ...savedEditsAdvice(details),

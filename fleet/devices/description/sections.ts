@@ -38,6 +38,7 @@ import {
 import { logsAction } from "../../display/suggestions.ts";
 import { savedEditsSection } from "./saved_edits.ts";
 import {
+  type DeploymentListing,
   type DeploymentOnDevice,
   type Listing,
   type Reported,
@@ -56,7 +57,7 @@ export interface DeviceDetails {
   readonly heartbeat: Reported<Heartbeat>;
   readonly upgradeStatus: Reported<AgentUpgradeStatus>;
   readonly upgradeIntent: Reported<AgentUpgradeAttempt>;
-  readonly deployments: Listing<readonly DeploymentOnDevice[]>;
+  readonly deployments: DeploymentListing;
   /** The deployments that target the device. */
   readonly placed: readonly FleetDeployment[];
   /**

@@ -1,5 +1,5 @@
 import { assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
-import { BUILDS, specOf } from "./changes.ts";
+import { BUILDS, RESOURCES, specOf } from "./changes.ts";
 import { HarmReferee } from "./harm_referee.ts";
 import { judgeLiveness } from "./liveness_referee.ts";
 import { QUIET_MS } from "./pace.ts";
@@ -256,4 +256,33 @@ Deno.test("secret undo --wait waits for devices without desired state that lose 
   const { code, err, out } = await world.fleetctl("secret undo key --group edge --yes --wait --timeout 1s");
   assertStringIncludes(out + err, "the operator has not processed this change yet");
   assertNotEquals(code, 0);
+});
+
+Deno.test("a device that lacks a paused deployment removes no other, and its description says so", async () => {
+  await using world = new World(100);
+  const machine = await world.add("d1", { build: BUILDS[0], installS: 5 });
+  const [{ name: web }, { name: neighbour }] = [RESOURCES.deployment, RESOURCES.neighbour];
+  const advice = async () => {
+    const { out } = await world.fleetctl("describe device d1");
+    return /RemovalsWait (.*? received \S+)/.exec(out.replaceAll(/:?\s+/g, " "))?.[1];
+  };
+  await world.startOperator();
+  await world.run(35);
+  await world.setSecret("--group edge", "first");
+  await world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", 1), paused: true }));
+  await world.command("apply -f -", await world.edited("neighbour", specOf("neighbour", 2)));
+  await world.run(45);
+  assertEquals(await advice(), `The device removes no deployment until it has received ${web}`);
+
+  await world.command(`delete deployment ${neighbour} --yes`);
+  await world.run(45);
+  assertEquals(machine.runs.neighbour?.content, 2);
+  assertEquals(
+    await advice(),
+    `The device keeps ${neighbour}, and removes no deployment, until it has received ${web}`,
+  );
+
+  await world.command(`deployment resume ${web}`);
+  await world.run(45);
+  assertEquals([machine.runs.deployment?.content, machine.runs.neighbour, await advice()], [1, undefined, undefined]);
 });

@@ -47,7 +47,7 @@ export class Stage {
   /** What ends each disturbance, and when. */
   endings: { readonly atMs: number; readonly end: () => unknown }[] = [];
   readonly report = new ReportReferee(this.world, this.truth, this.chronicle);
-  readonly #placements = DEPLOYMENTS.map((kind) => new PlacementReferee(this.truth, kind));
+  readonly #placements = DEPLOYMENTS.map((kind) => new PlacementReferee(this.world, this.truth, kind));
   /** For each device, how many outages keep it off the network. */
   readonly #outages = new Map<Machine, number>();
   readonly #away = new Set<Machine>();
@@ -168,7 +168,7 @@ export class Stage {
     this.harm.judge();
     this.report.judgeReady();
     for (const placement of this.#placements) {
-      for (const machine of world.machines.values()) placement.judge(machine, world.nowMs());
+      for (const machine of world.machines.values()) await placement.judge(machine, world.nowMs());
     }
     if (this.operators === 0) return;
     if (isEvery(120)) await judgeLiveness(world, this.truth.watchedSinceMs);
