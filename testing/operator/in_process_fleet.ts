@@ -5,7 +5,14 @@
  */
 import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/releases/agent_release.ts";
 import { type AgentUpgradeAttempt, agentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
-import { BUCKET_SPECS, type BucketName, BUCKETS, desiredStateFilter, generationKey } from "../../contracts/buckets.ts";
+import {
+  BUCKET_SPECS,
+  type BucketName,
+  BUCKETS,
+  deploymentStatusFilter,
+  desiredStateFilter,
+  generationKey,
+} from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/core/codec.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
@@ -178,22 +185,39 @@ export class InProcessFleet implements AsyncDisposable {
     return { entries: entries.sort(), count };
   }
 
-  /** Whether a device is assigned exactly this, by entries that its generation counts. */
+  /**
+   * Whether a device is assigned exactly this, by entries that its generation counts. A device needs no generation if it
+   * has never had a deployment, or has yet to report on one.
+   */
   async isTold(id: string, entries: readonly string[]): Promise<boolean> {
-    return isTold(await this.told(id), entries);
+    const told = await this.told(id);
+    if (told.entries.join() !== entries.join()) return false;
+    if (told.count !== null || entries.length === 0) return (told.count ?? 0) === entries.length;
+    const reports = await snapshotMap(await this.bus.bucket(BUCKETS.deploymentStatus), deploymentStatusFilter(id));
+    return reports.size < entries.length;
   }
 
-  /** Waits until a device is assigned exactly this, by entries that its generation counts. */
+  /** Waits until {@link isTold} is true. */
   async untilTold(id: string, entries: readonly string[], timeoutMs?: number): Promise<void> {
-    let last: unknown = null;
     try {
-      await waitUntil(`what ${id} is told`, async () => {
-        const told = last = await patiently(() => this.told(id));
-        return told !== null && isTold(told, entries);
-      }, timeoutMs);
+      await waitUntil(
+        `what ${id} is told`,
+        async () => await patiently(() => this.isTold(id, entries)) ?? false,
+        timeoutMs,
+      );
     } catch (error) {
-      throw new Error(`${id} is told ${JSON.stringify(last)}, not ${JSON.stringify(entries)}`, { cause: error });
+      const told = await patiently(() => this.told(id));
+      throw new Error(`${id} is told ${JSON.stringify(told)}, not ${JSON.stringify(entries)}`, { cause: error });
     }
+  }
+
+  /** Waits until a device is assigned exactly this, has reported on it, and has a generation that counts it. */
+  async untilCounted(id: string, entries: readonly string[]): Promise<void> {
+    await waitUntil(
+      `the generation of ${id}`,
+      async () => (await patiently(() => this.told(id)))?.count === entries.length,
+    );
+    await this.untilTold(id, entries);
   }
 
   /** Waits until a resource is as a test wants it. */
@@ -267,11 +291,6 @@ export class InProcessFleet implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
-}
-
-/** A device that never had a deployment has no generation either. */
-function isTold(told: { entries: string[]; count: number | null }, entries: readonly string[]): boolean {
-  return (told.count ?? 0) === entries.length && told.entries.join() === entries.join();
 }
 
 function hasFigures<T extends object>(status: T | undefined, figures: Partial<T>): boolean {

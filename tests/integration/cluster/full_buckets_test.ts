@@ -10,6 +10,7 @@ import { bytes } from "../../../testing/bytes.ts";
 import { text } from "../../../testing/conformance/bus_subject.ts";
 import { startControllers } from "../../../testing/operator/start_operator.ts";
 import { deployment } from "../../../testing/samples/operator_samples.ts";
+import { ScriptedWorkloads } from "../../../testing/scripted/scripted_workloads.ts";
 import {
   eventually,
   NatsCluster,
@@ -77,6 +78,8 @@ testWithCluster("two operators recover full replicated buckets", async (t) => {
       });
     await store.create("Device", { name: "d1", labels: {}, spec: { groups: ["edge"] } });
     await store.create("FleetDeployment", { name: "web", labels: {}, spec: deployment({ name: "web" }).spec });
+    await eventually("the entry", async () => (await snapshotMap(desired, "d1.>")).size > 0);
+    await new ScriptedWorkloads(bus, "d1").take();
     await untilEntries(1);
     for (const size of [2_000, 1]) await fill((uid) => desired.put(`other.${uid}`, new Uint8Array(size)));
     await store.delete("FleetDeployment", "web");

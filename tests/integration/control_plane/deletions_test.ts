@@ -7,6 +7,7 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { isOlderVersion } from "../../../lib/bus/nats_core.ts";
+import { isFollowed } from "../../../lib/bus/buckets/republish.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { DeploymentCache } from "../../../operator/cache/deployment_cache.ts";
 import { FleetCache } from "../../../operator/cache/fleet_cache.ts";
@@ -42,6 +43,7 @@ const DELETED: readonly (readonly [BucketName, string])[] = [
   [BUCKETS.deviceGroups, "old"],
   [BUCKETS.settings, "servers"],
   [BUCKETS.deviceInfo, "old"],
+  [BUCKETS.desiredState, "old.entry"],
 ];
 /** The keys that only make a bucket change. */
 const FILLER_KEYS = ["_first", "_other"];
@@ -207,7 +209,9 @@ for (const [server, program] of [["the shipped server", SHIPPED], ["nats-server 
     }
     await data.sweepLater();
     await data.crash(program);
-    for (const keys of await values()) assert(keys.some((key) => key !== "d1._generation"), "a value has returned");
+    const [desired, ...others] = await values();
+    assertEquals(desired, ["d1._generation"]);
+    for (const keys of others) assert(keys.length > 0, "a value has returned");
 
     await using world = await openFleet();
     await world.operator();
@@ -238,7 +242,9 @@ test("restoring a fresh backup from 2.15 removes the values whose markers were p
   await succeeds(`${nats} backup ${data.dir}/backup`);
   await succeeds(`${nats} restore ${data.dir}/backup --replace`);
   await succeeds(`${nats} resume`);
-  for (const [name] of DELETED) assert(await (await data.bus.bucket(name)).get("_first"), `${name} is restored`);
+  for (const [name] of DELETED.filter(([name]) => !isFollowed(name))) {
+    assert(await (await data.bus.bucket(name)).get("_first"), `${name} is restored`);
+  }
   await data.crash(SHIPPED);
   assertEquals(await data.returned(), []);
   await data.switchTo(OLDEST);

@@ -35,7 +35,8 @@ test("a failing group source neither adds nor removes a device's deployments", a
   await world.operator({ groups });
   await makeDevice(world, "d1", []);
   await world.deployment("web");
-  await world.untilTold("d1", ["web 1"]);
+  world.workloads("d1");
+  await world.untilCounted("d1", ["web 1"]);
   await world.untilDeployment("web", { targets: 1 });
   fails = true;
   names = [];
@@ -60,7 +61,7 @@ test(
     for (const id of ["d1", "d2"]) await makeDevice(world, id);
     await world.deployment("web");
     const agents = [world.workloads("d1"), world.workloads("d2")];
-    for (const id of ["d1", "d2"]) await world.untilTold(id, ["web 1"]);
+    for (const id of ["d1", "d2"]) await world.untilCounted(id, ["web 1"]);
     await world.untilDeployment("web", { targets: 2, ready: 2 });
     const generationOf = async (id: string) => {
       const entry = await (await world.bus.bucket(BUCKETS.desiredState)).get(generationKey(id));
@@ -69,7 +70,7 @@ test(
     const before = await generationOf("d1");
     broker.deleteBucket(BUCKETS.desiredState);
     await world.bus.ensureBuckets(BUCKET_SPECS, 1_000, 1);
-    for (const id of ["d1", "d2"]) await world.untilTold(id, ["web 1"]);
+    for (const id of ["d1", "d2"]) await world.untilCounted(id, ["web 1"]);
     assert(await generationOf("d1") > before, "a device takes no older generation for whole");
     await world.deployment("db");
     await waitUntil("the agents", () => agents.every(({ running }) => running.join() === "db 1,web 1"));
@@ -85,7 +86,7 @@ test("a lost resource store removes nothing, and reapplied resources take over",
   await world.deployment("web");
   await world.deployment("db");
   const agent = world.workloads("d1");
-  await world.untilTold("d1", ["db 1", "web 1"]);
+  await world.untilCounted("d1", ["db 1", "web 1"]);
   broker.deleteBucket(BUCKETS.resources);
   await world.bus.ensureBuckets(BUCKET_SPECS, 1_000, 1);
   await world.rest();
@@ -126,11 +127,13 @@ test("foreign changes to the bucket are corrected", async (world) => {
   }
   await bucket.delete(desiredEntryKey("d1", uid));
   await world.untilTold("d1", ["web 1"]);
+  world.workloads("d1");
+  await world.untilCounted("d1", ["web 1"]);
   await bucket.put(generationKey("d1"), new TextEncoder().encode("no generation"));
   await world.rest();
   await world.untilTold("d1", ["web 1"]);
   await bucket.delete(generationKey("d1"));
-  await world.untilTold("d1", ["web 1"]);
+  await world.untilCounted("d1", ["web 1"]);
 });
 
 /** Writes whose answers get lost, one in each run. */
@@ -183,7 +186,7 @@ test("one event costs as few writes in a fleet of thousands as in a small one", 
     120_000,
   );
   const desired = await snapshotMap(await world.bus.bucket(BUCKETS.desiredState), ">");
-  assertEquals(desired.size, 2 * size);
+  assertEquals(desired.size, size);
   const before = await world.revision(BUCKETS.desiredState);
   const statuses: string[] = [];
   const ending = new AbortController();
@@ -194,6 +197,7 @@ test("one event costs as few writes in a fleet of thousands as in a small one", 
   })();
   const uid = (await world.store.get("FleetDeployment", "web"))?.metadata.uid ?? "";
   const agent = world.workloads("d7");
+  await world.untilCounted("d7", ["web 1"]);
   await world.untilDeployment("web", { targets: size, ready: 1, pending: size - 1 });
   assertEquals(agent.running, ["web 1"]);
   await agent.publish(uid, "failed", { name: "web", generation: 1, error: "app: no" });
@@ -203,7 +207,7 @@ test("one event costs as few writes in a fleet of thousands as in a small one", 
   await world.untilDeployment("web", { targets: size - 1, failed: 0, pending: size - 1 });
   ending.abort();
   await watching;
-  // One entry and one generation; the status that was there, and one for each of three events.
-  assertEquals(await world.revision(BUCKETS.desiredState), before + 2);
+  // One entry and two generations; the status that was there, and one for each of three events.
+  assertEquals(await world.revision(BUCKETS.desiredState), before + 3);
   assert(statuses.length <= 5, `${statuses.length} statuses`);
 });

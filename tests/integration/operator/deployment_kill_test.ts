@@ -38,7 +38,7 @@ async function killedAt(nth: number, isApplied: boolean): Promise<number> {
     for (const name of ["kept", "old", "edited"]) await world.deployment(name);
     await world.deployment("local", IN_BASEL);
     const agents = [world.workloads("d1"), world.workloads("d2")];
-    for (const id of ["d1", "d2"]) await world.untilTold(id, ["edited 1", "kept 1", "local 1", "old 1"]);
+    for (const id of ["d1", "d2"]) await world.untilCounted(id, ["edited 1", "kept 1", "local 1", "old 1"]);
     await waitUntil("the agents", () => agents.every(({ running }) => running.length === 4));
     await stop();
 
@@ -99,17 +99,19 @@ async function killedWhileFilling(nth: number): Promise<number> {
     await makeDevices(world);
     await world.deployment("web");
     await world.deployment("db");
+    for (const id of ["d1", "d2"]) world.workloads(id);
     const ending = new AbortController();
     const history = new DesiredHistory(["web", "db"]);
     const watching = history.run(world.bus, ending.signal);
     const { bus, stop: bury } = await world.doomedOperator(nth, nth % 2 === 0, PATIENT);
     let isDead = false;
     bus.dead.then(() => isDead = true);
-    const isDone = async () => (await Promise.all(["d1", "d2"].map((id) => world.isTold(id, ALL)))).every(Boolean);
+    const isDone = async () =>
+      (await Promise.all(["d1", "d2"].map((id) => world.told(id)))).every(({ count }) => count === ALL.length);
     await waitUntil("the first operator's end", async () => isDead || await isDone());
     await bury();
     await world.operator(PATIENT);
-    for (const id of ["d1", "d2"]) await world.untilTold(id, ALL);
+    for (const id of ["d1", "d2"]) await world.untilCounted(id, ALL);
     assertEquals(history.misread, [], `write ${nth}`);
     ending.abort();
     await watching;
