@@ -96,6 +96,7 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
       onVisible: (started) => {
         visible = started;
         loops.start(started.heartbeats);
+        loops.start(started.guard);
         // Logs and support are served before READY, because an administrator needs them to see why a start is stuck.
         loops.start({ run: async (ending) => await ports.logs?.serve(started.bus, ending) });
         const transfers = started.workloads?.transfers;

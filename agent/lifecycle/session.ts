@@ -22,6 +22,7 @@ import type { LogService } from "../logs/log_service.ts";
 import { MoveFollower, type MovePorts } from "../moving/move_follower.ts";
 import type { PodmanSpace } from "../podman/disk/podman_space.ts";
 import type { ContainerEngine } from "../podman/port.ts";
+import { AcknowledgedFile } from "../reporting/acknowledged_file.ts";
 import { ClockSkew } from "../reporting/clock_skew.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";
 import { fullerDisk, measureDiskUse, separateStorage } from "../reporting/disk_use.ts";
@@ -32,6 +33,7 @@ import { Metering } from "../reporting/metering.ts";
 import { OutageReporter } from "../reporting/outage_reporter.ts";
 import { PackagePublisher } from "../reporting/package_publisher.ts";
 import { Rereads } from "../reporting/rereads.ts";
+import { RewindGuard } from "../reporting/rewind_guard.ts";
 import { credentialsExpireAt, diskProblem, freeBytes, gatherVitals } from "../reporting/vitals.ts";
 import { SupportProbe } from "../reporting/workload_support.ts";
 import type { LastDrain } from "../upgrade/agent_rules.ts";
@@ -122,6 +124,7 @@ function reconnectsEndedError(): FleetError {
 export class Session {
   readonly bus: Bus;
   readonly gate = new MutationGate();
+  readonly guard: RewindGuard;
   readonly progress: LoopProgress;
   readonly desired: DesiredStateFollower;
   readonly updater: UpdaterMonitor;
@@ -161,7 +164,17 @@ export class Session {
       clock,
       isMetered: () => metering.isOn,
     });
-    const common = { deviceId, bus, blockers: this.#blockers, clock, log, metering, rereads };
+    const shared = { deviceId, bus, blockers: this.#blockers, clock, log, metering, rereads };
+    const guard = this.guard = new RewindGuard({
+      ...shared,
+      file: new AcknowledgedFile({ ...ports, deviceId, path: `${paths.agentStateDirectory}/acknowledged.json` }),
+      publishInfo: () => this.#deviceInfo.publishAgain(),
+      onFreed: () => {
+        this.#rereadAll();
+        this.desired.takeAgain();
+      },
+    });
+    const common = { ...shared, guard };
     this.#options = options;
     this.bus = bus;
     this.progress = new LoopProgress(clock, bounds.loopStallMs, () => bus.isBacklogged === true);
@@ -176,10 +189,7 @@ export class Session {
       facts,
       servesLogs,
       bucket: buckets.deviceInfo,
-      onLost: () => {
-        for (const part of [this.desired, this.statuses, this.upgrades, this.#packages]) part.invalidate();
-        this.heartbeats.wake();
-      },
+      onLost: () => this.#rereadAll(),
     });
     const kernel = { release: facts.os.kernel, build: facts.kernelBuild ?? "" };
     this.#packages = new PackagePublisher({ ...common, root, kernel });
@@ -313,13 +323,21 @@ export class Session {
     this.#outage.onStatus(status);
     if (status.kind === "closed") this.#closed.reject(reconnectsEndedError());
     if (status.kind === "disconnected") this.#rereads.onDisconnected();
+    if (status.kind === "disconnected" || status.kind === "connected") {
+      // The server might lose data or go back during the outage. The device info is reread first, as a test: if the
+      // server has lost it, this device's other documents must be restored too.
+      this.#deviceInfo.invalidate();
+      this.guard.onConnectionChange();
+    }
     if (status.kind !== "connected") return;
-    // The server might have lost data during the outage. Reread the device info at once, as a test: if the server has
-    // lost it, this device's other documents must be restored too.
-    this.#deviceInfo.invalidate();
     this.#rereads.onReconnected(this.#options.ports.random());
     this.statuses.scheduleRelist();
     this.upgrades.wake();
+    this.heartbeats.wake();
+  }
+
+  #rereadAll(): void {
+    for (const part of [this.desired, this.statuses, this.upgrades, this.#packages]) part.invalidate();
     this.heartbeats.wake();
   }
 

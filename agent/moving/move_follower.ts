@@ -16,6 +16,7 @@ import type { Endpoints } from "../../lib/bus/nats_settings.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Rereads } from "../reporting/rereads.ts";
+import { NO_GUARD, type OrderGuard } from "../reporting/rewind_guard.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
 
 /**
@@ -34,6 +35,7 @@ export interface MovePorts {
 
 interface MoveFollowerOptions extends MovePorts {
   readonly bus: Bus;
+  readonly guard?: OrderGuard;
   readonly log: Logger;
   readonly rereads: Pick<Rereads, "pause">;
   /**
@@ -71,12 +73,15 @@ export class MoveFollower {
   }
 
   async #follow(signal: AbortSignal): Promise<void> {
-    const { book, bus, log, onAdopted, onProblem } = this.#options;
+    const { book, bus, guard = NO_GUARD, log, onAdopted, onProblem } = this.#options;
+    const admission = await guard.admit();
+    if (admission === null) return onProblem(null);
     const move = await readMove(this.#bucket ??= await bus.bucket(BUCKETS.settings));
     if (move === null || move.generation <= book.adopted.generation) return onProblem(null);
     const { generation, servers, withdraw } = move;
     const failed = this.#failed?.generation === generation ? this.#failed : undefined;
     if (failed !== undefined && --failed.readsLeft > 0) return;
+    await admission.accept({ id: `move ${generation}` });
     const adopted = afterMove(book.adopted, move);
     const endpoints = endpointsOf(book.nats, adopted);
     try {

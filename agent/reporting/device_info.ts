@@ -14,6 +14,7 @@ import type { Inventory } from "../../contracts/devices/inventory.ts";
 import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { RELEASE_NUMBER } from "../../contracts/core/release_number.ts";
 import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
+import type { StoredInfo } from "../../contracts/devices/server_rewind.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { readSystemFile, shortLine } from "../../lib/system_files.ts";
@@ -21,6 +22,7 @@ import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import type { Metering } from "./metering.ts";
 import { OwnDocument } from "./own_document.ts";
 import type { Rereads } from "./rereads.ts";
+import type { CountReport, RewindGuard } from "./rewind_guard.ts";
 
 export interface DeviceFacts {
   readonly version: string;
@@ -114,6 +116,7 @@ interface DeviceInfoOptions {
   readonly metering?: Metering;
   readonly clock: Clock;
   readonly rereads: Rereads;
+  readonly guard: Pick<RewindGuard, "publish">;
   /** Called when a reread shows that NATS has lost the device info, or has gone back to an older copy. */
   readonly onLost?: () => void;
 }
@@ -122,6 +125,7 @@ export class DeviceInfoPublisher {
   readonly #options: DeviceInfoOptions;
   readonly #document: OwnDocument<DeviceInfo>;
   readonly #startedAt: string;
+  #state: DeviceInfoState = { step: "device-info" };
 
   constructor(options: DeviceInfoOptions) {
     const { bucket, clock, deviceId, onLost, rereads } = options;
@@ -147,8 +151,34 @@ export class DeviceInfoPublisher {
    *
    * @throws {FleetError} `E_BUS_*`
    */
-  async publish({ machine, ...state }: DeviceInfoState): Promise<void> {
-    const present = await this.#document.read();
+  async publish(state: DeviceInfoState): Promise<void> {
+    this.#state = state;
+    await this.publishAgain();
+  }
+
+  /** Publishes the state of the last {@link publish} with the guard's current count. @throws {FleetError} `E_BUS_*` */
+  async publishAgain(): Promise<void> {
+    let present: DeviceInfo | null = null;
+    await this.#options.guard.publish({
+      read: async () => this.#withRevision(present = await this.#document.read()),
+      write: async (report) => {
+        const stored = this.#withRevision(await this.#write(present, { ...this.#state, ...report }));
+        // Keep looking at the server, because its newer data may come back.
+        if (report.serverWentBack) this.invalidate();
+        return stored;
+      },
+    });
+  }
+
+  #withRevision(info: DeviceInfo | null): StoredInfo | null {
+    return info && { ...info, revision: this.#document.revision ?? 0 };
+  }
+
+  /** @returns the document that the server now has, or null on a conflict */
+  async #write(
+    present: DeviceInfo | null,
+    { machine, ...state }: DeviceInfoState & CountReport,
+  ): Promise<DeviceInfo | null> {
     this.#options.metering?.resume(present?.metered);
     // `hold` says whether the device is on hold, and comes from the updater. After an agent restart, keep the published
     // value until the updater answers.
@@ -158,8 +188,9 @@ export class DeviceInfoPublisher {
     const { hostName: _hostName, timeZone: _timeZone, ...earlier } = present?.inventory ?? {};
     const inventory = { ...state.updater === undefined && earlier, ...machine, ...state.inventory };
     const info = this.#buildInfo({ ...state, hold, inventory }, present?.updatedAt ?? "");
-    if (present !== null && canonicalJson(present) === canonicalJson(info)) return;
-    await this.#document.write({ ...info, updatedAt: new Date(this.#options.clock.nowMs()).toISOString() });
+    if (present !== null && canonicalJson(present) === canonicalJson(info)) return present;
+    const next = { ...info, updatedAt: new Date(this.#options.clock.nowMs()).toISOString() };
+    return await this.#document.replace(next) ? next : null;
   }
 
   #buildInfo({ step, ...optional }: DeviceInfoState, updatedAt: string): DeviceInfo {

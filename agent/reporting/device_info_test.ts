@@ -6,6 +6,7 @@ import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { info } from "../../testing/samples/fleet_documents.ts";
 import { DeviceInfoPublisher, normalBootId, parseOsRelease } from "./device_info.ts";
 import { Rereads } from "./rereads.ts";
+import type { Publication } from "./rewind_guard.ts";
 
 Deno.test("parseOsRelease() handles every quoting style of os-release(5)", () => {
   assertEquals(parseOsRelease('PRETTY_NAME="Debian"\nID=debian\nVERSION_ID="12"\n'), { name: "debian", version: "12" });
@@ -28,11 +29,18 @@ Deno.test("normalBootId() converts a boot ID from systemd or the kernel to the k
   assertEquals(normalBootId(""), "unknown");
 });
 
+const guard = {
+  async publish({ read, write }: Publication) {
+    await read();
+    await write({ accepted: 1 });
+  },
+};
+
 Deno.test("a restarted agent keeps reporting a hold until its updater says that it has ended", async () => {
   const bucket = await (await MemoryFleet.open()).bus.bucket(BUCKETS.deviceInfo);
   const { deviceId, updater } = info;
   const facts = { ...info, version: "1.0.0", form: "script", arch: "x86_64" } as const;
-  const options = { deviceId, facts, bucket, clock, rereads: new Rereads({ intervalMs: 1, clock }) };
+  const options = { deviceId, facts, bucket, clock, guard, rereads: new Rereads({ intervalMs: 1, clock }) };
   const hold = { reason: "disk", until: info.updatedAt };
   for (const [state, expected] of [[{ updater, hold }, hold], [{}, hold], [{ updater }, undefined]] as const) {
     await new DeviceInfoPublisher(options).publish({ step: "ready", ...state });
@@ -44,7 +52,7 @@ Deno.test("a restarted agent keeps the updater's part of the inventory until an 
   const bucket = await (await MemoryFleet.open()).bus.bucket(BUCKETS.deviceInfo);
   const { deviceId, updater } = info;
   const facts = { ...info, version: "1.0.0", form: "script", arch: "x86_64" } as const;
-  const options = { deviceId, facts, bucket, clock, rereads: new Rereads({ intervalMs: 1, clock }) };
+  const options = { deviceId, facts, bucket, clock, guard, rereads: new Rereads({ intervalMs: 1, clock }) };
   const [own, machine] = [{ hostName: "till-7" }, { addresses: ["192.0.2.7"] }];
   const whole = { ...own, ...machine };
   for (const [state, expected] of [[{ updater, machine }, whole], [{}, whole], [{ updater }, own]] as const) {

@@ -55,6 +55,11 @@ export class OwnDocument<T> {
     return (await this.#load()).value;
   }
 
+  /** The revision of the document as it was last read or written. Null if it is missing. */
+  get revision(): number | null {
+    return this.#cached?.revision ?? null;
+  }
+
   /**
    * Writes the document to NATS by compare-and-set, unless its content is unchanged.
    *
@@ -62,9 +67,18 @@ export class OwnDocument<T> {
    * @throws {FleetError} `E_BUS_*`
    */
   async write(value: T): Promise<boolean> {
-    const { value: present, revision } = await this.#load();
-    const text = canonicalJson(value);
-    if (present !== null && canonicalJson(present) === text) return true;
+    const { value: present } = await this.#load();
+    return (present !== null && canonicalJson(present) === canonicalJson(value)) || await this.replace(value);
+  }
+
+  /**
+   * Replaces exactly the copy that was last read or written, for a caller whose new content depends on that copy.
+   *
+   * @returns false on a conflict
+   * @throws {FleetError} `E_BUS_*`
+   */
+  async replace(value: T): Promise<boolean> {
+    const [revision, text] = [this.revision, canonicalJson(value)];
     const { bucket, clock, key } = this.#options;
     const bytes = ENCODER.encode(text);
     const writing = revision === null ? bucket.create(key, bytes) : bucket.update(key, bytes, revision);

@@ -169,7 +169,8 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
     const preparation = this.#preparation;
     if (preparation.isWithdrawn || clock.monotonicMs() - preparation.sinceMs < HTTPS_REQUEST_TIMEOUT_MS) return;
     const [intent] = this.intents.all;
-    if (intent === undefined || !replaces(intent, transaction) || !await this.intents.confirm(intent)) return;
+    if (intent === undefined || !replaces(intent, transaction)) return;
+    if (await this.admit() === null || !await this.intents.confirm(intent)) return;
     await client.withdraw(attemptId, signal);
     preparation.isWithdrawn = true;
     log.info("asked the updater to end a replaced download", { attemptId, replacedBy: intent.attemptId });

@@ -18,6 +18,7 @@ import type { Bus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { AgentBounds } from "../config.ts";
 import type { Rereads } from "../reporting/rereads.ts";
+import { type Admission, NO_GUARD, type OrderGuard } from "../reporting/rewind_guard.ts";
 import { IntentCache, type IntentCacheOptions, type IntentHeader, type IntentSource } from "./intent_cache.ts";
 import { type Deferral, DEFERRALS, type UpdaterClient, type UpdaterMonitor } from "./updater_client.ts";
 
@@ -176,6 +177,7 @@ export interface ReconcilerOptions extends IntentCacheOptions {
   readonly bus: Pick<Bus, "bucket" | "connected" | "clockSkewMs">;
   readonly client: UpdaterClient;
   readonly rereads: Rereads;
+  readonly guard?: OrderGuard;
   /**
    * Whether the agent's startup has got far enough to handle upgrades. The loop also runs before that, while the agent
    * waits for Podman. Default true.
@@ -232,6 +234,11 @@ export abstract class IntentReconciler<Attempt, Reason> {
     return this.#options.isReady?.() ?? true;
   }
 
+  /** Null while the server has gone back, so that its intents must be ignored. @throws {FleetError} `E_BUS_*` */
+  protected admit(): Promise<Admission | null> {
+    return (this.#options.guard ?? NO_GUARD).admit();
+  }
+
   /** Called when the updater stops being busy. Ends the retry delay of each intent that it has temporarily refused. */
   onUpdaterIdle(): void {
     this.#postponements.clear();
@@ -278,6 +285,11 @@ export abstract class IntentReconciler<Attempt, Reason> {
    * @returns true if every intent was already known to the updater or had a final status
    */
   async #handleIntents(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
+    const admission = await this.admit();
+    if (admission === null) {
+      this.#deferred = undefined;
+      return true;
+    }
     const intents = this.intents.all;
     const present = new Set(intents.map(({ identity }) => identity));
     for (const map of [this.#deferrals, this.#postponements]) {
@@ -295,6 +307,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
         // Send the updater at most one request per iteration, because a request makes `state` outdated.
         deferral = this.#postponementOf(intent) ?? (hasSent ? DEFERRALS.busy : undefined);
         if (deferral === undefined && await this.intents.confirm(intent)) {
+          await admission.accept({ id: intent.identity });
           hasSent = true;
           await this.send(decision.intent, signal);
           deferral = this.#postponementOf(intent);

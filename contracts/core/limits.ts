@@ -164,6 +164,8 @@ export const RESOURCE_MAX_BYTES = 256 * KIB;
 export const BUCKET_HEADERS_MAX_BYTES: number = KIB;
 /** Bytes that every bucket gets whatever the fleet size: room for tens of the largest documents, markers and the index. */
 export const BUCKET_BASE_BYTES = 16 * MIB;
+/** Time between disk syncs in a cluster, in s. It bounds what is lost if all servers lose power together. */
+export const CLUSTER_SYNC_INTERVAL_S = 10;
 /** Assumed ratio of a bucket's largest document to its average one: no fleet has every document at the limit. */
 export const BUCKET_LARGEST_TO_AVERAGE = 4;
 /** Average size of a device's list of groups, in bytes, header and index included. A device is in only a few groups. */

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKET_SPECS, bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
-import { LOGIN_TIMEOUT_MS, NATS_CONTROL_LINE_BYTES } from "../../contracts/core/limits.ts";
+import { CLUSTER_SYNC_INTERVAL_S, LOGIN_TIMEOUT_MS, NATS_CONTROL_LINE_BYTES } from "../../contracts/core/limits.ts";
 import { HELP_DESK_USER } from "../../contracts/subjects.ts";
 import { helpDeskPermissions } from "../../fleet/requests/help_desk_login.ts";
 import {
@@ -30,8 +30,6 @@ const SERVER_CONNECTIONS_MIN = 65_536;
  * The server's storage limits are this many times what the buckets reserve, so that a later version can add buckets.
  */
 const SERVER_STORAGE_FACTOR = 2;
-/** Time between disk syncs in a cluster, in s. It bounds what is lost if all servers lose power together. */
-const CLUSTER_SYNC_INTERVAL_S = 10;
 /**
  * How long NATS waits on a write to a slow client before disconnecting it, in s. The default of 10 s is too short: the
  * largest deployment takes 35 s to send at 32 kbit/s, and longer during an image pull. Tests through a local proxy do

@@ -164,6 +164,8 @@ export interface Bus {
   readonly connected: boolean;
   /** Whether an answer is overdue, but may still be queued behind others. Absent if no real server is behind the bus. */
   readonly isBacklogged?: boolean;
+  /** Whether the server is one of a cluster. Absent if no real server is behind the bus. */
+  readonly isClustered?: boolean;
   /** Whether the current connection sent a password or token over the network unencrypted. */
   readonly loginInClear: boolean;
   /**

@@ -5,7 +5,8 @@
  *
  * @module
  */
-import { desiredStateFilter } from "../../../contracts/buckets.ts";
+import { desiredStateFilter, generationKey } from "../../../contracts/buckets.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { DESIRED_ENTRIES_MAX } from "../../../contracts/core/limits.ts";
 import { Backoff, WakeUp } from "../../../lib/async.ts";
@@ -19,6 +20,7 @@ import { Informer } from "../../../lib/informer.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { LOOP_IDLE_MS, NATS_RETRY } from "../../config.ts";
 import type { Blockers } from "../../reporting/heartbeat.ts";
+import { NO_GUARD, type OrderGuard } from "../../reporting/rewind_guard.ts";
 import {
   applySnapshot,
   type DesiredChange,
@@ -43,6 +45,7 @@ interface DesiredStateOptions {
   /** The folder that caches the downloaded entries of the desired state. */
   readonly folder: EntryFolder;
   readonly blockers: Blockers;
+  readonly guard?: OrderGuard;
   readonly clock: Clock;
   readonly log: Logger;
   readonly onProgress: () => void;
@@ -53,6 +56,12 @@ interface DesiredStateOptions {
 /** Identifies a write. The time is included because revisions start over when a bucket is recreated. */
 function stampOf({ revision, receivedAtMs }: BusEntry): string {
   return `${revision}@${receivedAtMs}`;
+}
+
+/** Identifies the content of a device's entries, without the generation document. Undefined if there are none. */
+function entriesDigest(deviceId: string, values: readonly BusEntry[]): string | undefined {
+  const entries = values.filter(({ key }) => key !== generationKey(deviceId));
+  return entries.length === 0 ? undefined : sha256Hex(entries.map(({ value }) => sha256Hex(value)).sort().join());
 }
 
 export class DesiredStateFollower {
@@ -97,12 +106,15 @@ export class DesiredStateFollower {
    * Reads the whole desired state once. Invalid content is reported, and the current desired state stays. It does not
    * throw in that case, because a bad workload must never keep the agent from completing its startup (READY).
    *
-   * @returns what changed, or undefined if the content is invalid
+   * @returns what changed, or undefined if the content is invalid or the server has gone back
    * @throws {FleetError} `E_BUS_*` if the snapshot is incomplete
    */
   async take(): Promise<DesiredChange | undefined> {
-    const { blockers, deviceId, log } = this.#options;
+    const { blockers, deviceId, guard = NO_GUARD, log } = this.#options;
+    const admission = await guard.admit();
+    if (admission === null) return undefined;
     const values = await this.#readEntries();
+    await admission.accept({ desiredState: entriesDigest(deviceId, values) });
     try {
       const snapshot = readSnapshot(deviceId, values);
       const change = applySnapshot(this.#current, snapshot);
@@ -177,13 +189,14 @@ export class DesiredStateFollower {
       if (++this.#failedDownloads >= FAILED_DOWNLOADS_REPORTED) {
         blockers.set("desired-state", `a download keeps failing: ${errorText(error)}`);
         // Schedule a read of the whole desired state, because only a successful read clears the problem reported above.
-        this.#takeAgain();
+        this.takeAgain();
       }
       throw error;
     }
   }
 
-  #takeAgain(): void {
+  /** Makes the loop read the whole desired state again, even if the watch has seen no change. */
+  takeAgain(): void {
     this.#dirty = true;
     this.#wakeUp.wake();
   }
@@ -193,7 +206,7 @@ export class DesiredStateFollower {
     // Snapshots are costly, because the NATS server creates a consumer for each. So take a new one only if a key
     // differs from the last snapshot, or if a snapshot in progress might have missed the event.
     const changedIf = (differs: boolean) => {
-      if (differs || this.#isTaking) this.#takeAgain();
+      if (differs || this.#isTaking) this.takeAgain();
     };
     const source = bucketSource(bucket.name, () => this.#keys, desiredStateFilter(deviceId));
     const informer = this.#informer = new Informer(source, {

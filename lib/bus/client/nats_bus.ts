@@ -69,6 +69,10 @@ export class NatsBus implements Bus {
     return this.core.isBacklogged;
   }
 
+  get isClustered(): boolean {
+    return this.core.clustered;
+  }
+
   get loginInClear(): boolean {
     return this.core.loginInClear;
   }

@@ -322,6 +322,6 @@ Deno.test("an idle agent logs nothing and writes nothing durable", () =>
     await waitUntil("polls without NATS", () => fixture.updater.polls > 60);
     assertEquals(life.lines.slice(lines).length, 1, life.lines.slice(lines).join("\n"));
     const files = Array.from(Deno.readDirSync(fixture.config.paths.agentStateDirectory), ({ name }) => name);
-    assertEquals(files.sort(), ["agent.lock", "starts.json"]);
+    assertEquals(files.sort(), ["acknowledged.json", "agent.lock", "starts.json"]);
     await life.stop();
   }));

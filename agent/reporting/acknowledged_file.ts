@@ -1,0 +1,79 @@
+/**
+ * `acknowledged.json`: the newest count of accepted changes that the server has acknowledged. After a reboot, the agent
+ * can tell only by this file that the server has gone back.
+ *
+ * @module
+ */
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { decodeBytes, type Decoded, integer, object, optional } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { deviceId, instant, sha256Hex } from "../../contracts/core/formats.ts";
+import { knownResumes } from "../../contracts/devices/resume_mark.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { replaceFile } from "../../lib/durable/replace_file.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { ContainerEngine } from "../podman/port.ts";
+
+const FILE_MAX_BYTES = 16 * 1_024;
+
+const acknowledged = object({
+  deviceId,
+  accepted: integer(1),
+  revision: integer(0),
+  updatedAt: instant,
+  /** The resumes that had happened by the time of the acknowledgement. None of them frees the device. */
+  resumes: knownResumes,
+  /** The digest of the desired state that was counted last, so that a restart does not count it again. */
+  desiredState: optional(sha256Hex),
+});
+export type Acknowledged = Decoded<typeof acknowledged>;
+
+interface AcknowledgedFileOptions {
+  readonly deviceId: string;
+  readonly fileSystem: FileSystem;
+  readonly path: string;
+  /** Lends the disk space that the agent has set aside. Null when the agent manages no workloads. */
+  readonly engine: Pick<ContainerEngine, "isDiskFull" | "withRoom"> | null;
+  readonly log: Logger;
+}
+
+export class AcknowledgedFile {
+  readonly #options: AcknowledgedFileOptions;
+
+  constructor(options: AcknowledgedFileOptions) {
+    this.#options = options;
+  }
+
+  /** Undefined if the file is missing or unreadable, or was written under another ID, as on a cloned disk. */
+  async read(): Promise<Acknowledged | undefined> {
+    const { deviceId, fileSystem, log, path } = this.#options;
+    try {
+      const bytes = await fileSystem.readFile(path, FILE_MAX_BYTES);
+      const saved = bytes === null ? undefined : decodeBytes(acknowledged, bytes, FILE_MAX_BYTES);
+      return saved?.deviceId === deviceId ? saved : undefined;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      log.warn("cannot read the count of accepted changes", { path, error: errorText(error) });
+      return undefined;
+    }
+  }
+
+  /** @returns whether the content is on disk. A failure is logged, because a full disk must not block a change */
+  async write(content: Acknowledged): Promise<boolean> {
+    const { engine } = this.#options;
+    const write = () => this.#replace(content);
+    return await write() || (engine !== null && engine.isDiskFull() && await engine.withRoom(write));
+  }
+
+  async #replace(content: Acknowledged): Promise<boolean> {
+    const { fileSystem, log, path } = this.#options;
+    try {
+      await replaceFile(fileSystem, path, new TextEncoder().encode(`${canonicalJson(content)}\n`), { mode: 0o640 });
+      return true;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      log.state("acknowledged", "cannot save the count of accepted changes", { path, error: errorText(error) }, "warn");
+      return false;
+    }
+  }
+}
