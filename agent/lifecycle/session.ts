@@ -169,6 +169,7 @@ export class Session {
       ...shared,
       file: new AcknowledgedFile({ ...ports, deviceId, path: `${paths.agentStateDirectory}/acknowledged.json` }),
       publishInfo: () => this.#deviceInfo.publishAgain(),
+      onProblem: (problem) => this.#blockers.set("server-went-back", problem),
       onFreed: () => {
         this.#rereadAll();
         this.desired.takeAgain();

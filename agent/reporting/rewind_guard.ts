@@ -21,7 +21,6 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { Mutex } from "../../lib/mutex.ts";
 import type { Acknowledged, AcknowledgedFile } from "./acknowledged_file.ts";
-import type { Blockers } from "./heartbeat.ts";
 
 /** How long after its acknowledgement a cluster's write is on disk, in ms. The sync itself can take seconds. */
 export const CLUSTER_SYNCED_MS = (CLUSTER_SYNC_INTERVAL_S + 5) * 1_000;
@@ -79,11 +78,12 @@ interface RewindGuardOptions {
   readonly deviceId: string;
   readonly bus: Pick<Bus, "bucket" | "isClustered">;
   readonly file: Pick<AcknowledgedFile, "read" | "write">;
-  readonly blockers: Blockers;
   readonly clock: Clock;
   readonly log: Logger;
   /** Publishes the device info now, through {@link RewindGuard.publish}. */
   readonly publishInfo: () => Promise<void>;
+  /** Called with the reason why the device accepts nothing, or with null when that has ended. */
+  readonly onProblem: (problem: string | null) => void;
   /** Called when the device follows the server again. Its orders must be listed anew. */
   readonly onFreed: () => void;
 }
@@ -183,20 +183,20 @@ export class RewindGuard implements OrderGuard {
   }
 
   #refuseServer(): void {
-    const { blockers, log } = this.#options;
+    const { log, onProblem } = this.#options;
     if (!this.#wasBehind) log.error("the server has gone back in time: accepting nothing until a resume");
     this.#admission = null;
     this.#wasBehind = true;
-    blockers.set("server-went-back", BLOCKED_TEXT);
+    onProblem(BLOCKED_TEXT);
   }
 
   #followServer(): void {
-    const { blockers, log, onFreed } = this.#options;
+    const { log, onFreed, onProblem } = this.#options;
     const admission: Admission = this.#admission ??= { accept: (order) => this.#accept(admission, order) };
     if (!this.#wasBehind) return;
     this.#wasBehind = false;
     log.info("following the server again");
-    blockers.set("server-went-back", null);
+    onProblem(null);
     onFreed();
   }
 
