@@ -54,6 +54,16 @@ groups:
           command: "fleetctl status"
           runbook: docs/troubleshooting/status.md#restorehold
 
+      - alert: HarmonyFleetServerWentBack
+        expr: max by (job) (harmony_fleet_unhealthy_devices{finding="ServerWentBack"}) > 0
+        for: 2m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "The server has gone back in time, and {{ $value }} devices accept nothing new"
+          command: "fleetctl status"
+          runbook: docs/troubleshooting/status.md#serverwentback
+
       - alert: HarmonyFleetOperatorStandingBy
         expr: |
           max by (job) (harmony_fleet_operator_standing_by) == 1
@@ -426,7 +436,7 @@ groups:
       # These two take whatever is not known to be healthy, including findings that a later version adds.
       - alert: HarmonyFleetDevicesUnhealthy
         expr: |
-          max by (job, finding) (harmony_fleet_unhealthy_devices) > 0
+          max by (job, finding) (harmony_fleet_unhealthy_devices{finding!="ServerWentBack"}) > 0
           unless max by (job, finding) (
             harmony_fleet_unhealthy_devices{finding="ReleaseFailing"} and on (job) harmony_fleet_release_held
           )

@@ -20,21 +20,22 @@ export function deviceFindings(view: FleetView, nowMs: number, others: readonly 
   const findings = DEVICE_PROBLEMS.flatMap((code): Finding[] => {
     const { finding } = PROBLEM_RECORDS[code];
     if (finding === null) return [];
-    const { next, unless = [], what, why } = finding;
+    const { fleetFault, next, unless = [], what, why } = finding;
     const devices = view.affectedBy(code);
     if (devices.size === 0 || others.some((other) => unless.some((one) => one === other.code))) return [];
     const { first, sinceMs, size } = devices;
     const details = [...Map.groupBy(first.filter(({ detail }) => detail), ({ detail }) => detail)]
       .map(([detail, same]) => `${same[0]?.name}: ${detail}`);
+    const causes = details.length === 0 && why !== undefined ? [why] : details.slice(0, REASONS_SHOWN_MAX);
     return [{
       code,
-      urgent: false,
+      urgent: fleetFault !== undefined,
       subject: "fleet",
       what: `${what} ${counted(size, "device")}: ${partialList(first.map(({ name }) => name), size)}`,
-      why: details.length === 0 && why !== undefined ? [why] : details.slice(0, REASONS_SHOWN_MAX),
+      why: [...causes, ...fleetFault?.lines ?? []],
       since: instantOf(sinceMs),
       next,
-      ...suggest(describeAction("device", first[0]?.name)),
+      ...suggest(fleetFault?.command ?? describeAction("device", first[0]?.name)),
     }];
   });
   return [...findings, ...stalledUpgrades(view, nowMs)];

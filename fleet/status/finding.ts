@@ -20,6 +20,7 @@ export const FINDING_CODES = [
   "WrongStore",
   "StoreLost",
   "RestoreHold",
+  "ServerWentBack",
   "ServerDiskFull",
   "ServerCertificateExpires",
   "ServerCertificateRejected",

@@ -83,7 +83,8 @@ Deno.test("every liveness, startup step and blocked cause is healthy or reported
   await walk(LIVENESS, ["Online"], (liveness) => devices({ liveness, livenessSince: ago(0) }));
   await walk(READINESS_STEPS, ["ready"], (step) => devices({ step }));
   await walk(READINESS_STEPS, [], (step) => devices({ step, blocked: "it does not answer" }));
-  await walk([...BLOCKED_CAUSES, NEWER], [], (cause) => {
+  // A server that has gone back cannot wait. `problems_test.ts` has that cause.
+  await walk([...BLOCKED_CAUSES.filter((cause) => cause !== "server-went-back"), NEWER], [], (cause) => {
     const blockers = new Blockers();
     blockers.set(cause as "disk", "it does not work");
     return devices({ blocked: blockers.text() ?? "" });

@@ -35,6 +35,7 @@ export const URGENT_CODES: ReadonlySet<string> = new Set<FindingCode>([
   "ServerCertificateExpires",
   "ServerCertificateRejected",
   "ServerDiskFull",
+  "ServerWentBack",
   "SiteDown",
   "SiteSilent",
   "StoreLost",

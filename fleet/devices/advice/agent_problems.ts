@@ -8,6 +8,7 @@ import { blockedMessage, isBlockedBy } from "../../../contracts/devices/device_b
 import type { ReadinessStep } from "../../../contracts/devices/readiness.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { age, joined, withCause, withDetail } from "../../display/format.ts";
+import { FORGOTTEN_DATA, FORGOTTEN_FILES } from "../../display/restore_checklist.ts";
 import { commandStep, logsAction } from "../../display/suggestions.ts";
 import { CHECK_CLOCK } from "./host_problems.ts";
 import { type AffectedDevice, agentLogSteps, type ProblemTable, type Remedy, type Steps } from "./problem_record.ts";
@@ -96,6 +97,25 @@ export const REPAIR_PROBLEMS = {
 
 /** The problems of an agent that does not start, or that runs but cannot do all of its work. */
 export const AGENT_PROBLEMS = {
+  ServerWentBack: {
+    finding: {
+      what: "The server has gone back in time, according to",
+      why: "It has forgotten changes that they have received, as after a return to a snapshot of its disk",
+      next: "They keep what they run, and accept nothing new until you resume. Other devices follow the old state",
+      fleetFault: {
+        lines: ["Before you resume, repeat what happened after the snapshot:", ...FORGOTTEN_DATA, ...FORGOTTEN_FILES],
+        command: shell`fleetctl nats resume`,
+      },
+    },
+    adviceCode: "ServerWentBack",
+    advise: () => ({
+      problem: "The server has gone back in time, so the device keeps what it runs and accepts nothing new",
+      steps: [
+        commandStep("repeat what the server has forgotten; for the checklist", shell`fleetctl status`),
+        commandStep("then preview the effect, and free all devices", shell`fleetctl nats resume`),
+      ],
+    }),
+  },
   AgentsNotReady: {
     finding: {
       what: "The agent is not ready on",

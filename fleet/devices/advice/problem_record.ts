@@ -4,6 +4,7 @@
  * @module
  */
 import type { DeviceStatus } from "../../../contracts/membership/device_resource.ts";
+import type { ShellCommand } from "../../../lib/shell_command.ts";
 import { commandStep, logsAction, type Step } from "../../display/suggestions.ts";
 import type { DeviceDetails } from "../description/sections.ts";
 import type { DeviceProblemCode } from "../health/health.ts";
@@ -30,6 +31,11 @@ export interface FindingText {
   readonly why?: string;
   /** What happens if nobody acts. */
   readonly next: string;
+  /**
+   * Set if the devices show a fault of the whole fleet. The finding is then urgent, adds these lines to its cause, and
+   * suggests this command instead of describing a device.
+   */
+  readonly fleetFault?: { readonly lines: readonly string[]; readonly command: ShellCommand };
   /**
    * The codes of more specific findings that replace this message. Those findings come from a release's status, which
    * lags behind the devices, so this message is shown until that status has caught up.

@@ -46,6 +46,7 @@ const SAMPLES: Readonly<Record<ProblemCode, Sample>> = {
   UpdatersUnreachable: { status: { updaterVersion: undefined } },
   AgentsRestarting: { status: { restartingSince: ago(MINUTE_MS) } },
   AgentsBlocked: { status: { blocked: "podman: it does not answer" } },
+  ServerWentBack: { status: { blocked: "server-went-back: it has", blockedBy: ["server-went-back"] } },
   ClocksWrong: { status: { clockWrong: true } },
   DevicesQuarantined: { status: { quarantined: true } },
   ReleaseFailing: { status: { desiredReason: "Failed" } },
@@ -105,6 +106,21 @@ Deno.test("describe advises on the cause of each deferred upgrade that status re
     const { advice, findings } = await codesOf(await fleetWith(withCondition("UpgradeDeferred", reason)));
     assertEquals(advice, findings.map((code) => PROBLEM_RECORDS[code as ProblemCode].adviceCode), reason);
   }
+});
+
+Deno.test("a server that has gone back is urgent, with the restore's checklist, whatever else ails a device", async () => {
+  const blocked = { blocked: "podman: it does not answer", blockedBy: ["podman", "server-went-back"] };
+  const fleet = await fleetWith({ status: { ...blocked, fullDisks: ["/var"] } });
+  const [first] = JSON.parse((await runLine(fleet, "status -o json")).out).findings;
+  assertEquals([first.code, first.urgent, first.command], ["ServerWentBack", true, "fleetctl nats resume"]);
+  const { out } = await runLine(fleet, "status");
+  for (const text of ["1 device: till", "Revocations of join tokens", "removed administrators"]) {
+    assertStringIncludes(out, text);
+  }
+  // A device that is off cannot take its report back after the resume.
+  assertEquals((await codesOf(await fleetWith({ status: { ...blocked, liveness: "Stale" } }))).findings, [
+    "DevicesSilent",
+  ]);
 });
 
 Deno.test("describe points to the Podman socket of the agent's user, not to that of the system", async () => {

@@ -10,7 +10,7 @@
  * @module
  */
 import { isTerminalPhase, type UpgradePhase } from "../../../contracts/releases/agent_upgrade.ts";
-import type { DeferReason } from "../../../contracts/devices/device_blockers.ts";
+import { type DeferReason, isBlockedBy } from "../../../contracts/devices/device_blockers.ts";
 import type { Device, DeviceStatus, Liveness } from "../../../contracts/membership/device_resource.ts";
 import type { Condition } from "../../../contracts/resources/resource.ts";
 import { conditionOf, type ConditionType } from "../../resources/conditions.ts";
@@ -40,6 +40,7 @@ const SYMPTOMS = [
 /** The codes of all device problems. Those in `SYMPTOMS` often share one cause; each of the rest needs its own fix. */
 export const DEVICE_PROBLEMS = [
   ...SYMPTOMS,
+  "ServerWentBack",
   "DevicesQuarantined",
   "ReleaseFailing",
   "DevicesIneligible",
@@ -198,11 +199,12 @@ function listProblemSigns(device: Device, status: DeviceStatus): ProblemSign[] {
   const namesNoUpdater = status.agentVersion !== undefined && status.updaterVersion === undefined;
   const hasNoUpdater = isReady ? namesNoUpdater : step === "updater" && blocked !== undefined;
   const taken = status.diskUse && diskUseText(status.diskUse);
-  // An offline device's warnings about a nearly full disk, low memory or heat may be long out of date.
+  // An offline device's warnings about its disk, memory, heat or server may be long out of date.
   const isOffline = isSilent(status);
   // Every upgrade starts an agent, so an agent that is not ready yet is normal during an upgrade.
   const isStarting = blocked === undefined && isOpen(status.upgrade?.phase);
   const outdated = outdatedPrograms(status);
+  const onlyAwaitsResume = status.blockedBy?.length === 1 && isBlockedBy(status, "server-went-back");
   return [
     problemIf(true, isOffline ? "DevicesSilent" : LIVENESS_VERDICTS[liveness], undefined, status.livenessSince),
     problemIf(status.agentVersion === undefined, "DevicesNeverSeen"),
@@ -213,7 +215,8 @@ function listProblemSigns(device: Device, status: DeviceStatus): ProblemSign[] {
       problemIf(!isReady && !hasNoUpdater, "AgentsNotReady", joined([`waiting at step ${step}`, blocked], ": ")),
     ),
     problemIf(restartingSince, "AgentsRestarting", undefined, restartingSince),
-    excusedIf(hasNoUpdater, problemIf(isReady && blocked !== undefined, "AgentsBlocked", blocked)),
+    excusedIf(hasNoUpdater, problemIf(isReady && blocked !== undefined && !onlyAwaitsResume, "AgentsBlocked", blocked)),
+    excusedIf(isOffline, problemIf(isBlockedBy(status, "server-went-back"), "ServerWentBack")),
     problemIf(status.clockWrong, "ClocksWrong"),
     excusedIf(isOffline, problemIf(status.diskNearlyFull && !fullDisks?.length, "DisksNearlyFull", taken)),
     excusedIf(isOffline, problemIf(status.memoryLow, "MemoryLow")),

@@ -316,6 +316,13 @@ fires("CanaryUnavailable", 2, "a run's canary has never sent a heartbeat", async
   await fleet.until({ 'run_unavailable_canaries{run="patch"}': 1 });
 });
 
+fires("ServerWentBack", 2, "a device reports that the server has gone back", async (fleet) => {
+  const [device] = await fleet.addIdleDevices(2);
+  await device?.heartbeat({ blocked: "server-went-back: it has", blockedBy: ["server-went-back"] });
+  await fleet.startOperator();
+  await fleet.until({ 'unhealthy_devices{finding="ServerWentBack"}': 1, 'devices{liveness="online"}': 2 });
+});
+
 fires("DevicesUnhealthy", 60, "a disk is full", async (fleet) => {
   const [device] = await fleet.addIdleDevices(2);
   await device?.heartbeat({ vitals: { freeBytes: { "/var": 0 } } });
