@@ -59,6 +59,7 @@ export const LONG_TESTS: readonly string[] = [
   "tests/integration/fleetctl/help_examples_test.ts",
   "tests/e2e/build/compiled_programs_test.ts",
   "tests/integration/updater/settings_run_test.ts",
+  "tests/e2e/upgrade/server_snapshot_test.ts",
   "tests/e2e/upgrade/outage_test.ts",
   "tests/e2e/upgrade/kill_test.ts",
   "tests/e2e/upgrade/repair_test.ts",

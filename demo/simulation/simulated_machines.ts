@@ -76,9 +76,15 @@ export class SimulatedMachines implements AsyncDisposable {
     });
   }
 
+  podmanOf(id: string): SimulatedPodman {
+    const podman = this.#podmans.get(id);
+    if (podman === undefined) throw new RangeError(`no machine ${id}`);
+    return podman;
+  }
+
   /** Names of the containers that run on a device. */
   containersOf(id: string): string[] {
-    return (this.#podmans.get(id)?.all ?? []).filter(({ phase }) => phase === "running").map(({ name }) => name);
+    return this.podmanOf(id).all.filter(({ phase }) => phase === "running").map(({ name }) => name);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
