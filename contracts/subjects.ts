@@ -70,7 +70,7 @@ export const HELP_DESK_USER = "helpdesk@fleet";
 /** Inbox prefix of {@link HELP_DESK_USER}. The other programs share a prefix, and their replies contain secrets. */
 export const HELP_DESK_INBOX_PREFIX = "_INBOX_help_desk";
 
-/** An empty stream that a restore creates. While it exists, operators only observe. */
+/** A stream that a restore creates. While it exists, operators only observe. */
 export const RESTORE_HOLD_STREAM = "FLEET_RESTORE_HOLD";
 
 /** Subject that returns a connection's user, its permissions and the server's time. */

@@ -63,7 +63,7 @@ const tokenRecord = object({
 });
 export type TokenRecord = Decoded<typeof tokenRecord>;
 
-const keyRecord = object({
+export const keyRecord = object({
   fleetId,
   deviceId,
   tokenId,
@@ -101,7 +101,7 @@ const keyRecord = object({
 export type KeyRecord = Decoded<typeof keyRecord>;
 
 /** Bars a device from logging in, with either its own key or an issuer's token. */
-const revocationRecord = object({
+export const revocationRecord = object({
   revokedAt: instant,
   reason: optional(shortText),
   /**

@@ -123,7 +123,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   } else {
     for (const name of new Set(devices.flatMap(({ missing }) => missing))) {
       const running = devices.filter(({ missing }) => missing.includes(name));
-      remark(running, `deployment/${name} is not in the backup; apply its manifest, or it may be removed from`);
+      remark(running, `deployment/${name} is not in the backup, and may be removed unless you apply it`);
     }
     const among = (ids: ReadonlySet<string>) => devices.filter((one) => ids.has(idOf(one)));
     const doubt = "so their state may differ from what the backup shows";

@@ -1,9 +1,10 @@
-import { assert, assertEquals } from "@std/assert";
-import { BUCKETS } from "../../contracts/buckets.ts";
+import { assert, assertEquals, assertRejects } from "@std/assert";
+import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
+import { recordResume } from "../../fleet/access/resume_record.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { DEFAULT_BOUNDS, type OperatorConfig } from "../config.ts";
 import { ignoreOutage } from "./alarms.ts";
-import { takeRole } from "./role.ts";
+import { detectRestores, stopOnRestore, takeRole } from "./role.ts";
 import { SettingsClaim, UNANSWERED_CALLS_MIN } from "./shared_settings.ts";
 import { EMBEDDED_STORE, kubernetesStore } from "../../fleet/ports/resource_store.ts";
 
@@ -82,4 +83,15 @@ Deno.test("the settings in a restored backup do not resize the buckets of a runn
   await resources.put("operator.settings", backup.value);
   assertEquals([await poll(1, grown), await size()], [["its fleetSize is 100000, but the fleet's is 10"], before]);
   assertEquals(await poll(UNANSWERED_CALLS_MIN, grown), [undefined]);
+});
+
+Deno.test("an operator that has missed the hold of a resume starts over before it writes", async () => {
+  const bus = new MemoryBroker().connect();
+  let stops = 0;
+  const admin = stopOnRestore(bus, await detectRestores(bus, bus), () => stops++);
+  await admin.ensureBuckets(BUCKET_SPECS, 10, 1);
+  await admin.ensureBuckets(BUCKET_SPECS, 10, 1);
+  await recordResume(await bus.bucket(BUCKETS.taskHistory));
+  await assertRejects(() => admin.ensureBuckets(BUCKET_SPECS, 10, 1), Error, "Cannot write");
+  assertEquals([stops, await (await detectRestores(bus, bus))()], [1, false]);
 });

@@ -5,7 +5,7 @@
  */
 import { Argument, type Command } from "commander";
 import { join } from "node:path";
-import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import { NATS_CONNECT_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
 import { isWebSocketUrl } from "../../../contracts/devices/server_url.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
@@ -29,6 +29,7 @@ import {
   whyServerIsTooOld,
 } from "../../nats/backup/backup.ts";
 import { findKeysProblem } from "../../nats/backup/backup_keys.ts";
+import { findTrustProblem } from "../../nats/backup/server_trust.ts";
 import { expiryWarnings } from "../../nats/folder/certificates.ts";
 import { type CheckedLogin, checkLogin, checkServer } from "../../nats/check/check_server.ts";
 import { CA_FILE, readPlan, savedSecrets, seedFile } from "../../nats/folder/control_files.ts";
@@ -68,6 +69,7 @@ export function addNats(root: Command, runner: CommandRunner): void {
   addChangeOptions(nats.command("restore")).description("restore a backup, and put the operators in observe mode")
     .argument("<folder>", "a folder that 'fleetctl nats backup' wrote")
     .option("--replace", "delete the server's current data before restoring")
+    .option("--force", "restore although the backup's devices do not trust this server's CA")
     .option("--with-intents", "also restore upgrade orders (intents) and desired state; devices act on them at once")
     .addHelpText("after", BACKUP_HELP)
     .action((folder, options) =>
@@ -108,13 +110,19 @@ async function heartbeatsCommand(core: BusCore, toDisk: boolean, terminal: Termi
 async function restoreCommand(
   core: BusCore,
   folder: Folder,
-  options: RestoreOptions & ChangeOptions,
+  options: RestoreOptions & ChangeOptions & { readonly force?: boolean },
   terminal: Terminal,
 ): Promise<void> {
   const warn = (text: string) => note(terminal, `warning: ${text}`);
   // This server has its own keys, so damaged keys must not keep it from getting its data back.
   const keysProblem = await findKeysProblem(folder);
   if (keysProblem !== undefined) await warn(printable(keysProblem));
+  // Damaged keys cannot tell whom the devices trust.
+  const distrust = keysProblem === undefined ? await findTrustProblem(core, folder) : undefined;
+  if (distrust?.isCertain && !options.force) {
+    if (!options.dryRun) throw new FleetError(`Cannot restore: ${distrust.text}`, { code: "E_STATE" });
+    await warn(`the restore would fail: ${distrust.text}`);
+  } else if (distrust !== undefined) await warn(distrust.text);
   if (options.dryRun || willAsk(options, terminal)) {
     const effect = await restoreEffect(core, folder, options);
     // A connected operator or other watcher blocks a restore. Check first, so that the user does not confirm in vain.

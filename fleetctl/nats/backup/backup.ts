@@ -8,27 +8,19 @@ import { createHash } from "node:crypto";
 import { createReadStream, existsSync } from "node:fs";
 import { join } from "node:path";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { type Decoded, list, map, object, oneOf, optional } from "../../../contracts/core/codec.ts";
+import { type Decoded, flag, list, map, object, oneOf, optional } from "../../../contracts/core/codec.ts";
 import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import { instant, sha256Hex, shortText } from "../../../contracts/core/formats.ts";
+import { certificate, MOVE_AUTHORITIES_MAX } from "../../../contracts/devices/server_move.ts";
 import { OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../../contracts/subjects.ts";
 import { BACKUP_RECORD_KEY, writeBackupRecord } from "../../../fleet/access/backup_record.ts";
+import { readServerSettings } from "../../../fleet/access/server_settings.ts";
 import { counted, joined } from "../../../fleet/display/format.ts";
-import {
-  CALLOUT_HEARTBEAT_KEY,
-  type KeyRecord,
-  KEYS,
-  type RevocationRecord,
-  REVOCATIONS,
-  type Stored,
-} from "../../../fleet/logins/records.ts";
-import { keepReplacedKeys, keepRevocations } from "../../../fleet/logins/revocations.ts";
-import { distrustTokens } from "../../../fleet/logins/tokens.ts";
+import { CALLOUT_HEARTBEAT_KEY } from "../../../fleet/logins/records.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { busError } from "../../../lib/bus/bus_error.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
-import type { KvBucket } from "../../../lib/bus/port.ts";
 import { isFollowed } from "../../../lib/bus/buckets/republish.ts";
 import { saveBucket } from "../../../lib/bus/admin/bucket_archive.ts";
 import { heartbeatStorage } from "../../../lib/bus/admin/heartbeat_storage.ts";
@@ -43,6 +35,7 @@ import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { replaceFileWith } from "../../../lib/durable/replace_file.ts";
 import { requireOwnPath } from "./backup_folder.ts";
 import type { Folder } from "../folder/folder.ts";
+import { holdWithLockouts, secureLogins } from "./kept_lockouts.ts";
 import { findFormatProblem, rehearse, type RestoredStream } from "./rehearsal.ts";
 
 export const MANIFEST_FILE = "backup.json";
@@ -57,7 +50,13 @@ const savedBucket = object({
   /** The digest of the bucket's archive. Absent for the heartbeat bucket, which has no archive. */
   sha256: optional(sha256Hex),
 });
-const manifest = object({ schema: oneOf([1]), createdAt: instant, buckets: list(savedBucket, Infinity, 1) });
+const manifest = object({
+  schema: oneOf([1]),
+  createdAt: instant,
+  buckets: list(savedBucket, Infinity, 1),
+  /** The CAs of the server migration, which a restore must know before it unpacks anything. Absent before 0.6.0. */
+  move: optional(object({ authorities: optional(list(certificate, MOVE_AUTHORITIES_MAX)), withdraw: optional(flag) })),
+});
 
 type OnBucket = (bucket: BucketName, outcome: string) => Promise<void>;
 
@@ -126,8 +125,20 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
   if (buckets.length === 0) throw busError("E_BUS_NO_BUCKET", "Cannot back up: the server has no buckets");
   await beforeWrite(0);
   await saveKeys();
-  folder.write(MANIFEST_FILE, `${JSON.stringify({ schema: 1, createdAt, buckets }, null, 2)}\n`);
+  const move = await readMovedAuthorities(core);
+  folder.write(MANIFEST_FILE, `${JSON.stringify({ schema: 1, createdAt, buckets, move }, null, 2)}\n`);
   await folder.save(0o600);
+}
+
+/** Reads the CAs of the server migration. Undefined if they cannot be read, which must not fail a backup. */
+async function readMovedAuthorities(core: BusCore) {
+  try {
+    const { move } = await readServerSettings(await new NatsBus(core).bucket(BUCKETS.settings));
+    return { authorities: move?.authorities, withdraw: move?.withdraw };
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    return undefined;
+  }
 }
 
 /**
@@ -247,17 +258,11 @@ export async function restore(
   // Repeat these two checks, because an operator process might have started during the rehearsal.
   const existing = await bucketsToDelete(core, options);
   await requireNobodyWatching(core);
-  const { keys, revoked } = existing.has(BUCKETS.logins) ? await lockedOutIn(core, warn) : NOBODY;
-  if (await readRestoreHold(core) === "restoring") {
-    await warn(
-      "the unfinished restore may have lost revocations made since the backup; 'fleetctl device revoke' lists the rest",
-    );
-  }
-  await setRestoreHold(core, "restoring", replicas);
+  const lockouts = await holdWithLockouts(core, replicas, warn);
   for (const name of existing.keys()) {
     await core.apiCall(`${API_PREFIX}.STREAM.DELETE.${streamName(name)}`, null, `delete bucket ${name}`);
   }
-  // The lockouts now exist only in this process, and an interruption would lose them. So the logins come first.
+  // The logins come first, in case the hold could not store the lockouts.
   const logins = streams.filter(({ bucket }) => bucket === BUCKETS.logins);
   for (const stream of new Set([...logins, ...streams])) {
     const { archive, bucket, config, filledWhen } = stream;
@@ -267,9 +272,10 @@ export async function restore(
     } else {
       outcome = entryCountText(await restoreArchive(core, stream, archive(), reports));
     }
-    if (bucket === BUCKETS.logins) await secureLogins(core, { keys, revoked }, warn);
+    if (bucket === BUCKETS.logins) await secureLogins(core, lockouts, warn);
     await onBucket(bucket, outcome);
   }
+  const { revoked } = lockouts;
   if (logins.length === 0 && revoked.length > 0) {
     await warn(`this backup forgets all revocations; revoke again: ${revoked.map(({ name }) => name).join(" ")}`);
   }
@@ -306,55 +312,6 @@ async function restoreArchive(
   return restored;
 }
 
-/**
- * The records that lock devices out: revocations, and key records, which say whether a key has been replaced.
- *
- * A restore keeps the current lockouts, even those made after the backup. Otherwise it could readmit a stolen device.
- * Keeping an unwanted lockout does less harm, because a user can lift it by hand.
- */
-interface LockedOut {
-  readonly revoked: readonly Stored<RevocationRecord>[];
-  readonly keys: readonly Stored<KeyRecord>[];
-}
-const NOBODY: LockedOut = { revoked: [], keys: [] };
-
-async function secureLogins(
-  core: BusCore,
-  { keys, revoked }: LockedOut,
-  warn: (text: string) => Promise<void>,
-): Promise<void> {
-  let logins: KvBucket;
-  try {
-    logins = await new NatsBus(core).bucket(BUCKETS.logins);
-  } catch (error) {
-    if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
-    return await warn(
-      `this login may not use ${BUCKETS.logins}, so the backup's join tokens work without confirmation`,
-    );
-  }
-  await keepReplacedKeys(logins, keys);
-  const kept = await keepRevocations(logins, revoked);
-  if (kept.length > 0) {
-    await warn(
-      `these devices were revoked after the backup and stay revoked; revoke them again to retire them: ${
-        kept.join(" ")
-      }`,
-    );
-  }
-  await distrustTokens(logins, Date.now());
-}
-
-/** Reads the current revocations and keys. A failure only warns: a broken bucket must not stop its own restore. */
-async function lockedOutIn(core: BusCore, warn: (text: string) => Promise<void>): Promise<LockedOut> {
-  try {
-    const logins = await new NatsBus(core).bucket(BUCKETS.logins);
-    return { revoked: await REVOCATIONS.list(logins), keys: await KEYS.list(logins) };
-  } catch (error) {
-    await warn(`revocations since the backup will be forgotten: ${errorText(error)}`);
-    return NOBODY;
-  }
-}
-
 async function* chunksOf(folder: Folder, bucket: BucketName): AsyncIterable<Uint8Array> {
   requireOwnPath(folder, archiveName(bucket));
   try {
@@ -371,7 +328,8 @@ export function whyNotABackup(folder: Folder): string {
   return `it is a folder of backups; pick one of them, such as ${join(folder.path, backup)}`;
 }
 
-function readManifest(folder: Folder): Decoded<typeof manifest> | null {
+/** Reads a backup's manifest. Null if the folder has none. */
+export function readManifest(folder: Folder): Decoded<typeof manifest> | null {
   requireOwnPath(folder, MANIFEST_FILE);
   return folder.readJson(MANIFEST_FILE, manifest);
 }

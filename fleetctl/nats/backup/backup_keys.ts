@@ -107,7 +107,12 @@ export function overheadBytes(keys: Keys | undefined): number {
 
 /** Returns the CA's key in a backup, or null if the backup has no keys. */
 export function savedAuthorityKey(backup: Folder): string | null {
-  const name = join(KEYS_FOLDER, AUTHORITY.key);
+  return savedKeyFile(backup, AUTHORITY.key);
+}
+
+/** Returns a file of the control plane's folder from a backup, or null if the backup lacks it. */
+export function savedKeyFile(backup: Folder, file: string): string | null {
+  const name = join(KEYS_FOLDER, file);
   return isForeignPath(backup, name) ? null : backup.read(name);
 }
 

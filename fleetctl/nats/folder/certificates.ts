@@ -225,6 +225,11 @@ export async function anchorsOf(chain: string, authorities: string): Promise<str
   return anchors;
 }
 
+/** Whether a CA that `fleetctl nats init` has generated, for any fleet, signed a chain's first certificate. */
+export async function isGenerated(chain: string): Promise<boolean> {
+  return (await parseCertificates(chain))[0]?.issuer === AUTHORITY_NAME;
+}
+
 /** Identifies the CA that signed a chain's last certificate, by name and key ID. The CA's certificate is not needed. */
 export async function lastIssuer(chain: string): Promise<string> {
   const last = (await parseCertificates(chain)).at(-1);

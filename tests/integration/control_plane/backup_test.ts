@@ -67,7 +67,7 @@ Deno.test("a restore keeps revisions, times and delete markers, and leaves out i
   await Promise.all(Array.from({ length: 160 }, (_, index) => large.put(`a.${index}`, randomBytes(65_536))));
   const before = await contents(source);
   await succeeds(`${asAdmin(old)} nats backup ${old.dir}/backup`);
-  const restore = `${asAdmin(fresh)} nats restore ${old.dir}/backup`;
+  const restore = `${asAdmin(fresh)} nats restore ${old.dir}/backup --force`;
   const target = await fresh.connect("admin");
   // All that an operator, a callout and the installer leave on a new server.
   const operator = await fresh.connect("operator");
@@ -131,7 +131,7 @@ Deno.test("an interrupted restore keeps later revocations, and commands name it 
   await fails(
     `${asAdmin(plane)} nats restore ${folder} --replace`,
     0,
-    "may have lost revocations",
+    "stay revoked",
     "retire them: stolen",
   );
   assertStringIncludes(await succeeds(`${asAdmin(plane)} device revoke`), "stolen");
@@ -289,7 +289,7 @@ Deno.test("after a restore, new and reconnecting operators only observe until so
   assertEquals(await world.bus.restoreHold(), "none");
 
   // The server comes back with data that was restored while the operator could not reach it.
-  await succeeds(`${asAdmin(spare)} nats restore ${folder}`);
+  await succeeds(`${asAdmin(spare)} nats restore ${folder} --force`);
   await spare.server.stop();
   await plane.server.kill9();
   await Deno.remove(`${plane.dir}/data`, { recursive: true });
@@ -340,11 +340,14 @@ testWithCluster("a generated cluster passes the check, and takes over a single s
   await fill(single);
   await succeeds(`${asAdmin(single)} nats backup ${dir}/before`);
   assertEquals((await loadConfig(`${dir}/operator/operator.json`)).replicas, 3);
-  await eventuallyByCommand("the restore", () => succeeds(`${asAdmin(cluster)} nats restore ${dir}/before --replace`));
+  await eventuallyByCommand(
+    "the restore",
+    () => succeeds(`${asAdmin(cluster)} nats restore ${dir}/before --replace --force`),
+  );
   await succeeds(`${asAdmin(cluster)} nats resume`);
   await succeeds(`--config ${dir}/dashboard/fleetctl.json get devices`);
   assert(/fleet-resources +2 entries/.test(await succeeds(`${asAdmin(cluster)} nats backup ${dir}/after`)));
-  await succeeds(`${asAdmin(single)} nats restore ${dir}/after --replace`);
+  await succeeds(`${asAdmin(single)} nats restore ${dir}/after --replace --force`);
   assertStringIncludes(await succeeds(`${asAdmin(cluster)} nats heartbeats disk`), "already on disk");
   assert(!existsSync(`${dir}/after/device-heartbeat.tar.s2`));
   assertStringIncludes(await succeeds(`${asAdmin(single)} nats heartbeats memory`), "already in memory");

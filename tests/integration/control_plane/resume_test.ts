@@ -43,10 +43,17 @@ Deno.test("resume previews and asks first, and no tick from before the restore r
   const status = { schema: 1, deviceId: "late", deploymentId, name: "web", phase: "ready", containers: [] };
   const report = bytesOf({ ...status, generation: 1, since: createdAt, updatedAt: createdAt });
   await (await world.bus.bucket(BUCKETS.deploymentStatus)).put(deploymentStatusKey("late", deploymentId), report);
+  const newer = { ...status, deviceId: "d1", deploymentId: crypto.randomUUID(), name: "newer", generation: 1 };
+  await (await world.bus.bucket(BUCKETS.deploymentStatus))
+    .put(deploymentStatusKey("d1", newer.deploymentId), bytesOf({ ...newer, since: createdAt, updatedAt: createdAt }));
   await eventuallyByCommand("the devices' reports", async () => {
     const { err } = await fleetctl(`${nats} resume --dry-run`);
     assertStringIncludes(err, "downgrade the agent from 9.0.0 to 1.1.0 (release/stable) on 1 device (d1)");
     assertStringIncludes(err, "in no group, so their containers run unmanaged: 1 device (late)");
+    assertStringIncludes(
+      err,
+      "deployment/newer is not in the backup, and may be removed unless you apply it: 1 device (d1)",
+    );
     return true;
   });
   const declined = await runLine(await MemoryFleet.open(), `${nats} resume`, {
