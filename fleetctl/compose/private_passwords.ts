@@ -7,14 +7,14 @@
 import { basename, dirname, join, posix, relative, resolve } from "node:path";
 import { decodeWrittenText } from "../../lib/config/written_text.ts";
 import { bytesOf, type ContainerFile } from "../../lib/packed_files.ts";
-import type { Field } from "./field.ts";
+import { Field } from "./field.ts";
 import { isWaived } from "./findings.ts";
 import { type GitState, gitStateOf } from "./git_files.ts";
-import { markPasswords, passwordsInFile } from "./password_patterns.ts";
+import { markAsPassword, markPasswords, passwordsInFile } from "./password_patterns.ts";
 import { type Origin, type Piece, type Value, valueOf } from "./values.ts";
 
-/** Matches the keys that hold free text. Elsewhere, as in the image `shop/token:2`, text only resembles a password. */
-const FREE_TEXT_REGEXP = /^configs\.|\.(?:command|entrypoint|test|labels|env|deviceEnv)(?:\.|$)/;
+/** The keys that hold free text. Elsewhere, as in the image `shop/token:2`, text only resembles a password. */
+const FREE_TEXT_KEYS = ["command", "entrypoint", "test", "labels", "env", "deviceEnv", "content", "environment"];
 /**
  * A password of this many characters is also recognized by its text alone. A shorter one, such as `postgres`, is too
  * often the name of a user or a database as well.
@@ -66,8 +66,13 @@ export class PrivatePasswords {
    * @param variables The values of the services' variables
    */
   async survey(variables: readonly Value[]): Promise<void> {
+    // A variable that the project declares as the source of a secret is a password, whatever its name.
+    for (const declaration of new Field([], this.#root.layers, []).get("secrets").members()) {
+      const field = declaration.get("environment");
+      if (field.isSet) markAsPassword(field.file.variables.get(field.text() ?? "") ?? []);
+    }
     const read = this.#root.readFields();
-    const texts = read.filter(({ field }) => FREE_TEXT_REGEXP.test(field.path.join(".")));
+    const texts = read.filter(({ field }) => field.path.slice(2).some((key) => FREE_TEXT_KEYS.includes(String(key))));
     for (const { field, value } of texts) markPasswords(value, givenName(field));
     // The words of a list explain one another, as in `[--password, $WORD]`.
     const words = texts.filter(({ field }) => typeof field.path.at(-1) === "number");

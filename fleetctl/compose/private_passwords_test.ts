@@ -102,6 +102,8 @@ testWithGit("a private password is refused where no secret can replace it, and n
       [web("environment: [$PADDED_KEY]"), "PADDED_KEY"],
       [config('content: "password = $PLAIN"'), "PLAIN"],
       [config("environment: TOKEN"), "TOKEN"],
+      [web("command: serve $PLAIN", "secrets: {login: {environment: PLAIN}}"), "PLAIN"],
+      [web('x-harmony-fleet: {files: [{target: /a, content: "token=$PLAIN"}]}'), "PLAIN"],
     ] as const
   ) {
     const { code, err } = await convertInGit(compose, files);
