@@ -7,7 +7,7 @@
  */
 import type { RolloutFacts } from "./change.ts";
 import { kindLabels, type Member, traitOf } from "./sample.ts";
-import { SITE_LABEL, SOON_AFTER_MS, type Target, UNNOTICED_MS } from "./target.ts";
+import { isPresent, SITE_LABEL, SOON_AFTER_MS, type Target, UNNOTICED_MS } from "./target.ts";
 import { addCount } from "./timeline.ts";
 
 /**
@@ -148,13 +148,19 @@ function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
  * Finds other changes that could have made the group's devices fail or go silent. A change is a suspect if most of
  * those devices installed it after this rollout's change, or up to an hour before. It is no suspect if it works well on
  * devices that this rollout has not reached.
+ *
+ * Another resource's change is a suspect only once this rollout has no online device left to reach. The evidence would
+ * look the same if this change harmed only the kind of device that has both, and a wrong verdict would then spread it.
  */
 function otherChanges(group: Group, facts: RolloutFacts): Cause[] {
-  const [{ hit }, { change, changesOn }] = [group, facts];
+  const [{ hit }, { change, changesOn, targets }] = [group, facts];
+  const canSpread = targets.values().some(isLeftToReach);
+  const isSuspect = (subject: string) =>
+    subject !== change.subject && (!canSpread || change.ownSubjects?.includes(subject));
   const takers = new Map<string, number>();
   for (const [id, { tookAtMs = 0 }] of hit) {
     for (const { atMs, content, subject } of changesOn(id)) {
-      if (subject !== change.subject && atMs >= tookAtMs - SOON_AFTER_MS) addCount(takers, `${subject} ${content}`, 1);
+      if (isSuspect(subject) && atMs >= tookAtMs - SOON_AFTER_MS) addCount(takers, `${subject} ${content}`, 1);
     }
   }
   return takers.keys().filter((name) => areMost({ hit: takers.get(name) ?? 0, size: hit.length }))
@@ -163,6 +169,12 @@ function otherChanges(group: Group, facts: RolloutFacts): Cause[] {
     )
     .filter((takenAt) => !runsWellAlone(takenAt, group, facts))
     .map((takenAt): Cause => ([id]) => takenAt(id) !== undefined).toArray();
+}
+
+function isLeftToReach(target: Target): boolean {
+  const { stage, tookAtMs } = target;
+  return isPresent(target) && tookAtMs === undefined &&
+    (stage === "waiting" || stage === "due" || stage === "underWay");
 }
 
 /** Looks up when a device installed one particular change. Returns undefined if the device does not have it. */
