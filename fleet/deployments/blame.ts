@@ -71,13 +71,17 @@ export function nextSuspect(deployment: StagedDeployment, view: WorkloadView, ch
  * containers, or that of its secrets and labels.
  *
  * A failure to start counts only against the rollout suspected of causing it. A crash counts against both, because it
- * can come long after its cause.
+ * can come long after its cause. But a first install has nothing to roll back to, so its failure to start shows as a
+ * crash. If the install has a stable workload and an untried secret, that crash counts only against the secret.
  */
-export function faultOf(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part): Target["fault"] {
+export function faultOf(deployment: StagedDeployment, view: WorkloadView, part: Part): Target["fault"] {
+  const { entry, report } = view;
   if (entry === undefined || !isBroken(report)) return "device";
   const suspect = suspectOf(deployment, entry);
   if (suspect === "device") return "device";
-  if (hasCrashed(report)) return "crash";
+  const testsOnlyValues = suspect === "values" && entry.ranWell.length === 0 &&
+    isUnstable(deployment, view, "values") && !isUnstable(deployment, view, "version");
+  if (hasCrashed(report)) return part === "version" && testsOnlyValues ? "device" : "crash";
   if (suspect === part) return "change";
   // A device that has rolled back new secrets or labels still runs the workload. Its report keeps the reason of that
   // rollback, which would otherwise hide every later crash of the workload.

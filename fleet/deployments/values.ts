@@ -112,12 +112,31 @@ export function awaitsHeldSecret(
   return entry === undefined && report === undefined && namesHeldSecret(deployment, values);
 }
 
+/**
+ * Whether a new device gets a stable workload with an untried secret, because the secret's stable value is out of use.
+ * The device then tests that secret, and belongs to its round.
+ */
+export function joinsRound(
+  deployment: StagedDeployment,
+  { entry, source, unknown }: WorkloadView,
+  { podmanV0, values, version }: DesiredDeployment,
+): boolean {
+  if (entry !== undefined || unknown !== undefined || !isStableVersion(deployment, version)) return false;
+  const { stable } = valuesFor(deployment, source, podmanV0, undefined);
+  return !sameJson(values, stable) && namesUntriedSecret(deployment, values);
+}
+
 /** Whether `values` contain a suspect version of a secret: one whose rollout was held before it became stable. */
-function namesHeldSecret(
+function namesHeldSecret(deployment: StagedDeployment, values: DeviceValues | undefined): boolean {
+  return deployment.records.values?.hold !== undefined && namesUntriedSecret(deployment, values);
+}
+
+/** Whether `values` contain a version of a secret that is being rolled out, and is not stable yet. */
+function namesUntriedSecret(
   { records: { values: record } }: StagedDeployment,
   values: DeviceValues | undefined,
 ): boolean {
-  if (record?.hold === undefined || record.round === undefined) return false;
+  if (record?.round === undefined) return false;
   const [rolledOut, stable] = [setOf(record.round.versions), setOf(stableSecrets(record))];
   return Object.values(values?.secrets ?? {}).some((version) => rolledOut.has(version) && !stable.has(version));
 }
