@@ -69,6 +69,7 @@ export function targetOf(deployment: StagedDeployment, view: WorkloadView, progr
     comeback: comebackAfter(tookAtMs, device),
     failedAtMs: hasFailed ? failureStartMs(view) : undefined,
     failingSinceMs: crashesOnStable ? failureStartMs(view) : undefined,
+    isCrashing: hasCrashed(report),
     ...silence,
     heartbeatAtMs,
     process: stage === "done" ? processOf(view) : undefined,

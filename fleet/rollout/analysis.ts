@@ -166,12 +166,12 @@ function blamedForFailures(
 function judgeCrashes(
   crashed: readonly Member[],
   remembered: Crashes,
-  { baselineCrashes, changed }: Comparison,
+  { baseline, baselineCrashes, changed }: Comparison,
   facts: RolloutFacts,
 ): Verdict | undefined {
   const verdictOn = (group: Group, devices: string): Verdict => {
     const message = `${countText(group, devices)} have restarted or keep failing on ${facts.change.title}; ` +
-      baselineText(baselineCrashes, "do") + crashProbationText(remembered, group.hit);
+      baselineCrashesText(baseline, baselineCrashes) + crashProbationText(remembered, group.hit);
     return { problem: problemOf("DevicesRestarting", message, group), dying: group.hit.length };
   };
   const [group] = blamedForFailures(changed, crashed, facts);
@@ -333,6 +333,14 @@ function countText({ cohort, hit, members, trait }: Group, devices = "devices"):
 function probationText({ hit }: Group): string {
   const back = hit.filter(([, { isOnline }]) => isOnline).length;
   return back === 0 ? "" : `; ${back} came back, but must stay online for twice as long as before`;
+}
+
+/** Says how many online devices without the change crash, including those that the comparison leaves out. */
+function baselineCrashesText(baseline: readonly Target[], compared: Share): string {
+  const online = baseline.filter(({ isOnline }) => isOnline);
+  const hit = online.filter(({ failingSinceMs, isCrashing }) => isCrashing || failingSinceMs !== undefined).length;
+  const earlier = hit > compared.hit ? `, ${hit - compared.hit} of them because of an earlier problem` : "";
+  return baselineText({ hit, size: online.length }, "do") + earlier;
 }
 
 function baselineText({ hit, size }: Share, verb: string): string {

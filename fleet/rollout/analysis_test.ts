@@ -108,6 +108,15 @@ Deno.test("a hold compares the devices with and without the change, and names th
   }]);
 });
 
+Deno.test("a hold for crashes also counts the devices without the change that were crashing already", () => {
+  const baselineOf = (...groups: Group[]) => analysisOf([[3, CRASHED], ...groups]).problem?.message.split("; ")[1];
+  assertEquals(baselineOf([21]), "0 of the 21 without it do");
+  assertEquals(
+    baselineOf([19, { isCrashing: true }], [1, { failingSinceMs: 0 }], [1, { failingSinceMs: START_MS }], [1]),
+    "21 of the 22 without it do, 20 of them because of an earlier problem",
+  );
+});
+
 Deno.test("silent devices first pause a rollout, in case they are the start of an outage", () => {
   const nowMs = START_MS + 5 * MINUTE_MS;
   const { doubtedAt, dying, problem } = analyze(openRecord(), factsOf([[3, DEAD], [9]], { nowMs }));
@@ -138,7 +147,16 @@ function reasonBeside(exposed: number, groups: Group[], other: Partial<TakenChan
 
 Deno.test("if a whole kind has both changes, the other kinds clear this one, unless it can still reach more of that kind", () => {
   const groups: Group[] = [[4, DEAD, OLD_MODEL], [50, DONE]];
-  assertEquals([reasonBeside(4, groups), reasonBeside(4, [...groups, [1, OLD_MODEL]])], [undefined, "DevicesSilent"]);
+  const withOneMore = reasonBeside(4, [...groups, [1, OLD_MODEL, silent(-90)]]);
+  assertEquals([reasonBeside(4, groups), withOneMore], [undefined, "DevicesSilent"]);
+});
+
+Deno.test("another resource's change clears only a rollout that has no online device left to reach", () => {
+  const reasonWith = (left: Partial<Target>) => reasonBeside(4, [[4, DEAD], [4, DONE], [1, left]]);
+  for (const stage of ["waiting", "due", "underWay"] as const) assertEquals(reasonWith({ stage }), "DevicesSilent");
+  for (const left of [silent(-90), { isOnHold: true }, { stage: "incapable" } as const]) {
+    assertEquals(reasonWith(left), undefined);
+  }
 });
 
 Deno.test("another change clears this one only if this one runs well on enough devices without the other", () => {
@@ -158,20 +176,21 @@ Deno.test("another change clears this one only if this one runs well on enough d
 
 Deno.test("only a deployment's own values clear it of failures, while any change clears it of silence", () => {
   const change = deploymentChange(deployment({ name: "web" }));
-  const reasonsBeside = (subject: string) =>
+  const reasonsBeside = (subject: string, waiting = 0) =>
     [CRASHED, FAILED, DEAD].map((trouble) => {
       const changesOn = (id: string) => Number(id.slice(1)) < 4 ? [{ subject, content: "2", atMs: START_MS }] : [];
-      const facts = factsOf([[4, trouble], [4, DONE]], { nowMs: START_MS + HOUR_MS, change, changesOn });
+      const facts = factsOf([[4, trouble], [4, DONE], [waiting]], { nowMs: START_MS + HOUR_MS, change, changesOn });
       return analyze(openRecord({ doubtedAt: instantAfter(0) }), facts).problem?.reason;
     });
-  assertEquals(reasonsBeside(subjectOf(change.uid, "values")), [undefined, undefined, undefined]);
+  assertEquals(reasonsBeside(subjectOf(change.uid, "values"), 5), [undefined, undefined, undefined]);
   for (const subject of ["agent", subjectOf("neighbour", "version"), subjectOf("neighbour", "values")]) {
     assertEquals(reasonsBeside(subject), ["DevicesRestarting", "BrakeApplied", undefined]);
   }
 });
 
 Deno.test("two changes that harm only the devices with both do not clear each other", () => {
-  const beside = (...alone: Group) => reasonBeside(4 + alone[0], [[4, DEAD], alone, [4, DONE]]);
+  const beside = (...alone: Group) =>
+    reasonBeside(4 + alone[0], [[4, DEAD], [...alone, { stage: "incapable" }], [4, DONE]]);
   assertEquals([beside(2), beside(3)], [undefined, "DevicesSilent"]);
   assertEquals([beside(3, silent(30)), beside(3, { prior: "failing" })], [undefined, undefined]);
 });

@@ -97,6 +97,11 @@ export interface Target {
   readonly failedAtMs?: number | undefined;
   /** When the device began to crash on the version that it ran before this change. */
   readonly failingSinceMs: number | undefined;
+  /**
+   * Whether the device's containers are down or unhealthy, even if an earlier change that is not stable explains it.
+   * Only deployments set it.
+   */
+  readonly isCrashing?: boolean;
   readonly silentSinceMs: number | undefined;
   /** When the device is expected back, if it is usually off at this time, such as overnight. See `usuallyBackByMs`. */
   readonly backByMs?: number | undefined;

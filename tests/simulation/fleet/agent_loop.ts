@@ -135,6 +135,11 @@ export class AgentLoop {
     return this.#podman.hasForeignOutput;
   }
 
+  /** Whether the first deployment has a container of this content. A stack has one before it runs the whole content. */
+  hasContainerOf(content: number): boolean {
+    return this.#podman.has("deployment", content);
+  }
+
   isRunning(kind: Deployment): boolean {
     return this.#podman.running(kind) !== undefined;
   }

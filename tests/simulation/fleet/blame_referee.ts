@@ -124,7 +124,8 @@ export class BlameReferee {
    */
   #looksHarmed(machine: Machine): boolean {
     const truth = this.#truth;
-    const hasKeptChange = truth.takers("deployment").includes(machine);
+    const hasKeptChange = truth.takers("deployment").includes(machine) ||
+      machine.workload.hasContainerOf(truth.wishes.deployment?.content ?? 0);
     return truth.isNewlyUnhealthy(machine) || hasKeptChange && truth.fellIllAfterChange(machine);
   }
 

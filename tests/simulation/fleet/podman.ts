@@ -109,8 +109,9 @@ export class Podman extends FakeEngine {
     for (const { id, part } of running) if (part === exitsWithZero) this.restart(id, 1, 0);
   }
 
-  has(kind: Deployment): boolean {
-    return this.#described.some((container) => container.kind === kind);
+  /** Whether a deployment has a container, or one that this content has brought. */
+  has(kind: Deployment, content?: number): boolean {
+    return this.#described.some((container) => container.kind === kind && container.tag === (content ?? container.tag));
   }
 
   /** Whether the volume holds what another job than the installed one has written. */
