@@ -68,6 +68,11 @@ export class SecretCatalog {
     return this.#named.has(`${type} ${name}`);
   }
 
+  find({ device, group = "", name, type }: SecretRef): KnownSecret | undefined {
+    const scopes = this.#named.get(`${type} ${name}`);
+    return device === undefined ? scopes?.groups.get(group) : scopes?.devices.get(device);
+  }
+
   ofVersion(version: string): KnownSecret | undefined {
     return this.#byVersion.get(version);
   }

@@ -174,7 +174,7 @@ export class Deployments {
     const record = deployment.records[shown];
     if (record === undefined) return null;
     // A deployment has separate rollouts for its spec and its secrets. Report the latest start time of either, because
-    // `fleetctl secret set --wait` watches `startedAt` to learn that the operator has seen the new secret.
+    // a wait in `fleetctl` learns from `startedAt` that the status covers a new secret or label.
     const startedAt = Object.values(deployment.records).map((one) => one?.startedAt ?? "").sort().at(-1) ?? "";
     const given = defined({
       rollout: { ...this.#staging.rollouts[shown].summaryOf(resource, record), identity, startedAt },

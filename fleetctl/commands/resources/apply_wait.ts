@@ -22,6 +22,7 @@ import type { ManifestInput } from "../../manifest/decode_manifest.ts";
 import { renderDescription } from "../../render/description.ts";
 import { note, plainPaint, say, type Terminal } from "../../render/terminal.ts";
 import type { CommandContext } from "../../runner.ts";
+import { specChange } from "../../waiting/awaited_change.ts";
 import { findResources } from "../listing.ts";
 import { printContainers } from "./containers.ts";
 import { waitForAll, type WaitOptions } from "./wait.ts";
@@ -57,7 +58,7 @@ export async function waitForApplied(
   // With `-o json`, standard output must remain the one document that `apply` has printed.
   const terminal = output === "json" ? onStandardError(applyContext.terminal) : applyContext.terminal;
   const context = { ...applyContext, terminal };
-  const waits = await waitsFor(inputs, timeoutS, context);
+  const waits = waitsFor(inputs, timeoutS);
   if (waits.length === 0) {
     await note(terminal, "no deployment, release or task was applied, so there is nothing to wait for");
     return EXIT.ok;
@@ -70,18 +71,17 @@ export async function waitForApplied(
 }
 
 /** Prepares one wait for each applied kind that has an awaited condition. */
-async function waitsFor(
-  inputs: readonly ManifestInput[],
-  timeoutS: number | undefined,
-  context: CommandContext,
-): Promise<WaitOptions[]> {
+function waitsFor(inputs: readonly ManifestInput[], timeoutS: number | undefined): WaitOptions[] {
   const waits: WaitOptions[] = [];
   for (const kind of RESOURCE_KINDS) {
     const type = AWAITED_CONDITION[kind];
     const names = namesOf(kind, inputs);
     if (type === undefined || names.length === 0) continue;
-    const { found: stored } = await findResources({ kind, names }, context);
-    waits.push({ kind, names, selector: {}, for: [{ kind: "condition", type, status: "True" }], timeoutS, stored });
+    // The manifest says which change to wait for, because somebody may have undone the stored one already.
+    const specs = new Map(inputs.filter((input) => input.kind === kind).map(({ name, spec }) => [name, spec]));
+    const changeOf: WaitOptions["changeOf"] = (stored) =>
+      specChange(stored, specs.get(stored.metadata.name) ?? stored.spec);
+    waits.push({ kind, names, selector: {}, for: [{ kind: "condition", type, status: "True" }], timeoutS, changeOf });
   }
   return waits;
 }

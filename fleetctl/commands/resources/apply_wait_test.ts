@@ -120,6 +120,19 @@ Deno.test("apply --wait takes neither success nor failure from the status of the
   }
 });
 
+Deno.test("apply --wait fails if its version is undone, even before the wait has begun", async () => {
+  const fleet = await fleetWith(statusOf(1, 1));
+  const next = { ...WEB, spec: { ...WEB.spec, podmanV0: { containers: [{ name: "app", image: `${IMAGE}1` }] } } };
+  const terminal = new MemoryTerminal();
+  const out = terminal.out.bind(terminal);
+  terminal.out = async (text) => {
+    await out(text);
+    if (text.includes("configured")) await apply(fleet, [WEB], "--timeout 0");
+  };
+  assertEquals((await apply(fleet, [next], "--timeout 1m", { terminal })).code, EXIT.conflict);
+  assertMatch(terminal.stderr, /stopped waiting for fleetdeployment\/web: app:1.41 .* was undone or replaced/);
+});
+
 Deno.test("apply --wait is not misled by a watch that lags behind its write", async () => {
   const next = { ...WEB, spec: { ...WEB.spec, podmanV0: { containers: [{ name: "app", image: `${IMAGE}1` }] } } };
   const histories = [() => fleetWith(statusOf(1, 1)), () => MemoryFleet.open()];

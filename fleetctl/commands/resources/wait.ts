@@ -20,7 +20,8 @@ import { releaseProgress } from "../../../fleet/releases/kind.ts";
 import type { ResourceOf } from "../../../fleet/ports/resource_store.ts";
 import { isRolledBack } from "../../../fleet/deployments/rolled_back.ts";
 import { type ResourceEvent, watchResources } from "../../../fleet/stores/store_source.ts";
-import { onAbort } from "../../../lib/async.ts";
+import { onAbort, soonest } from "../../../lib/async.ts";
+import { doubledMs } from "../../../lib/deadline.ts";
 import { parseSpanSeconds } from "../../../lib/time_span.ts";
 import {
   kindArgument,
@@ -36,17 +37,22 @@ import { renderDescription } from "../../render/description.ts";
 import { parsePath, type Path, valueText } from "../../render/jsonpath.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { isSelected, reportNotFound } from "../listing.ts";
+import { type AwaitedChange, presentChange } from "../../waiting/awaited_change.ts";
+import { whyReadyIsStale } from "../../waiting/stale_ready.ts";
+import { findResources, isSelected, reportNotFound } from "../listing.ts";
 
 /** Largest `--timeout` of `fleetctl wait`, in s: two weeks, well within what a timer supports. */
 const WAIT_TIMEOUT_MAX_S = 1_209_600;
+/** The pauses after which a stale `Ready` is checked again. Each check reads all devices, so the pauses grow. */
+const RECHECK = { minMs: 250, maxMs: 30_000 };
 
 const HELP = `
 For this command, --timeout limits the whole wait: 90s, 10m, 1h30m or 2d, or 0 to check once.
 By default there is no limit.
 
 Exits with ${EXIT.blocked} as soon as a release or deployment is held, all of its remaining devices have rolled
-back, or a task has failed. Exits with ${EXIT.unfinished} on a timeout.
+back, or a task has failed. Exits with ${EXIT.conflict} if the awaited change is undone or replaced, and with
+${EXIT.unfinished} on a timeout.
 
 Examples:
   fleetctl wait release/agent --for condition=Ready --timeout 2h
@@ -60,6 +66,8 @@ interface WaitFlags extends SelectionOptions {
 
 export interface WaitOptions extends NamedResources, WaitFlags {
   readonly timeoutS: number | undefined;
+  /** Returns the change that a resource is awaited for. By default, that is the one which it has at the start. */
+  readonly changeOf?: (resource: Resource) => AwaitedChange;
   /**
    * Says why the status does not reflect the awaited change yet, or returns undefined once it does. Needed for changes
    * that leave `metadata.generation` as it is, such as a secret's new value.
@@ -67,11 +75,6 @@ export interface WaitOptions extends NamedResources, WaitFlags {
   readonly whyOutdated?: (resource: Resource) => string | undefined;
   /** Prints why a resource is blocked, in place of the usual advice. Also called for a resource that has timed out. */
   readonly explain?: (resource: Resource) => Promise<void>;
-  /**
-   * The named resources as the command has just stored them. In a NATS cluster, the watch may begin on a replica that
-   * lags, and so lack a resource or show its previous spec. These copies count until the watch has caught up.
-   */
-  readonly stored?: readonly Resource[];
 }
 
 export function addWait(root: Command, runner: CommandRunner): void {
@@ -130,18 +133,33 @@ export async function waitCommand(
   using _ = onAbort(signal, () => ending.abort());
   const timer = timeoutS ? setTimeout(() => ending.abort(), timeoutS * 1_000) : undefined;
   const waiter = new Waiter(options, context);
+  const events = watchResources(context.fleet.store, kind, ending.signal)[Symbol.asyncIterator]();
+  let next: ReturnType<typeof events.next> | undefined;
   try {
-    for await (const event of watchResources(context.fleet.store, kind, ending.signal)) {
-      const exitCode = await waiter.handleEvent(event);
+    await waiter.readNamed();
+    while (!ending.signal.aborted) {
+      const result = await within(waiter.recheckMs, next ??= events.next());
+      if (result?.done) break;
+      if (result !== undefined) next = undefined;
+      const exitCode = await waiter.handleEvent(result?.value ?? { kind: "current" });
       if (exitCode !== undefined) return exitCode;
-      if (timeoutS === 0 && event.kind === "current") break;
+      if (timeoutS === 0 && result?.value.kind === "current") break;
     }
   } finally {
     clearTimeout(timer);
     ending.abort();
+    await Promise.allSettled([next, events.return?.()]);
   }
   signal.throwIfAborted();
   return await waiter.reportTimeout();
+}
+
+/** Resolves as `work` does, or with undefined after `limitMs` if that is given. */
+async function within<T>(limitMs: number | undefined, work: Promise<T>): Promise<T | undefined> {
+  if (limitMs === undefined) return await work;
+  const { promise, resolve } = Promise.withResolvers<undefined>();
+  const timer = setTimeout(() => resolve(undefined), limitMs);
+  return await Promise.race([work, promise]).finally(() => clearTimeout(timer));
 }
 
 /**
@@ -186,8 +204,11 @@ class Waiter {
    * not been found.
    */
   readonly #open: Map<string, { readonly resource?: Resource | undefined; text?: string }>;
-  /** The generation of each resource in the option `stored`, by name. */
-  readonly #storedGenerations = new Map<string, number>();
+  /** The named resources as they were stored before the watch began. */
+  readonly #stored = new Map<string, Resource>();
+  readonly #changes = new Map<string, AwaitedChange>();
+  /** The resources whose `Ready` is stale: how many checks in a row have found that, and when the next one is due. */
+  readonly #stale = new Map<string, { readonly checks: number; readonly dueMs: number }>();
   #hasListed = false;
   #hasPicked = false;
 
@@ -196,10 +217,25 @@ class Waiter {
     this.#context = context;
     this.#names = new Set(options.names);
     this.#open = new Map(options.names.map((name) => [name, {}]));
-    for (const resource of options.stored ?? []) {
+  }
+
+  /**
+   * Reads the named resources whose status is awaited. In a NATS cluster, the watch may begin on a replica that lags,
+   * and so lack a resource or show its previous spec. These copies count until the watch has caught up.
+   */
+  async readNamed(): Promise<void> {
+    if (this.#names.size === 0 || !this.#options.for.some(isStatusGoal)) return;
+    const { found } = await findResources(this.#options, this.#context, () => {});
+    for (const resource of found) {
       this.#open.set(resource.metadata.name, { resource });
-      this.#storedGenerations.set(resource.metadata.name, resource.metadata.generation);
+      this.#stored.set(resource.metadata.name, resource);
     }
+  }
+
+  /** How soon to judge again without an event, in ms. A stale status can become true again without being rewritten. */
+  get recheckMs(): number | undefined {
+    const dueMs = soonest(...this.#stale.values().map(({ dueMs }) => dueMs));
+    return dueMs === null ? undefined : Math.max(0, dueMs - performance.now());
   }
 
   /**
@@ -230,8 +266,47 @@ class Waiter {
     return this.#hasListed ? await this.#judge([name]) : undefined;
   }
 
-  #predatesStored({ metadata: { generation, name } }: Resource): boolean {
-    return generation < (this.#storedGenerations.get(name) ?? 0);
+  #predatesStored({ metadata: { generation, name, uid } }: Resource): boolean {
+    const stored = this.#stored.get(name)?.metadata;
+    return stored?.uid === uid && generation < stored.generation;
+  }
+
+  /**
+   * Returns the change whose status is awaited. A wait that also has goals for the spec, such as a version, is bound to
+   * the change that first meets those goals.
+   */
+  async #changeOf(resource: Resource): Promise<AwaitedChange | undefined> {
+    const { changeOf = (first) => presentChange(first, this.#context.fleet), for: goals } = this.#options;
+    const { name } = resource.metadata;
+    const hasSpec = goals.every((goal) => isStatusGoal(goal) || judgeGoal(goal, resource).state === "met");
+    if (!this.#changes.has(name) && hasSpec && goals.some(isStatusGoal)) {
+      // The first listing may already have a later spec than the one that was stored at the start.
+      const first = goals.every(isStatusGoal) ? this.#stored.get(name) : undefined;
+      this.#changes.set(name, await changeOf(first ?? resource));
+    }
+    return this.#changes.get(name);
+  }
+
+  /** Judges a resource's goals. Returns the verdict that most needs telling, or undefined if they are all met. */
+  async #unmetGoal(name: string, resource: Resource | undefined): Promise<Verdict | undefined> {
+    const { for: goals, whyOutdated } = this.#options;
+    const checks = this.#stale.get(name)?.checks ?? 0;
+    this.#stale.delete(name);
+    const change = resource && await this.#changeOf(resource);
+    const replaced = resource && change?.whyReplaced(resource);
+    if (replaced !== undefined) return { state: "replaced", text: replaced };
+    const outdated = resource && whyOutdated?.(resource);
+    if (outdated !== undefined) return { state: "outdated", text: outdated };
+    const verdicts = goals.map((goal) => judgeGoal(goal, resource));
+    const unmet = verdicts.find(({ state }) => state === "blocked") ?? verdicts.find(({ state }) => state !== "met");
+    if (unmet !== undefined || resource === undefined || !isStaged(resource) || !goals.some(isReadyGoal)) return unmet;
+    const stale = await whyReadyIsStale(resource, this.#context.fleet);
+    // The secrets are read last, because devices that have followed an undo look up to date.
+    const lost = resource.kind === "FleetDeployment" ? await change?.whySecretLost?.(resource) : undefined;
+    if (lost !== undefined) return { state: "replaced", text: lost };
+    if (stale === undefined) return undefined;
+    this.#stale.set(name, { checks: checks + 1, dueMs: performance.now() + doubledMs(checks, RECHECK) });
+    return { state: "outdated", text: stale };
   }
 
   async reportTimeout(): Promise<ExitCode> {
@@ -251,7 +326,7 @@ class Waiter {
 
   async #judge(names: readonly string[]): Promise<ExitCode | undefined> {
     const { fleet, terminal } = this.#context;
-    const { explain, kind, for: goals, timeoutS, whyOutdated } = this.#options;
+    const { explain, kind, for: goals, timeoutS } = this.#options;
     const mustExist = !wants(this.#options, "create") && !wants(this.#options, "delete");
     if (names.length === 0 && wants(this.#options, "create")) return undefined;
     if (names.length === 0 && mustExist) {
@@ -261,11 +336,11 @@ class Waiter {
     for (const name of names) {
       const { resource, text } = this.#open.get(name) ?? {};
       if (resource === undefined && mustExist) return await reportNotFound(kind, name, this.#context);
-      const outdated = resource && whyOutdated?.(resource);
-      const verdicts: Verdict[] = outdated !== undefined
-        ? [{ state: "waiting", text: outdated }]
-        : goals.map((goal) => judgeGoal(goal, resource));
-      const unmet = verdicts.find(({ state }) => state === "blocked") ?? verdicts.find(({ state }) => state !== "met");
+      const unmet = await this.#unmetGoal(name, resource);
+      if (unmet?.state === "replaced") {
+        await note(terminal, `stopped waiting for ${qualifiedName(kind, name)}: ${unmet.text}`);
+        return EXIT.conflict;
+      }
       if (unmet === undefined) {
         this.#open.delete(name);
         await terminal.out(`${qualifiedName(kind, name)} condition met\n`);
@@ -275,8 +350,8 @@ class Waiter {
       }
       // Leave out the failed devices in two cases. If the wait is blocked, `printAdvice` explains the problem below. If
       // the status is outdated, its failures belong to the previous change.
-      const failures = unmet.state === "waiting" && outdated === undefined ? failuresOf(resource) : undefined;
-      const awaited = unmet.state === "waiting" && outdated === undefined ? awaitedText(resource) : undefined;
+      const failures = unmet.state === "waiting" ? failuresOf(resource) : undefined;
+      const awaited = unmet.state === "waiting" ? awaitedText(resource) : undefined;
       const why = [unmet.text, failures, awaited].filter(Boolean).join("; ");
       const isHopeless = failures !== undefined && goals.some(isReadyGoal) && await hasRolledBack(resource, fleet);
       if ((unmet.state === "blocked" || isHopeless) && resource !== undefined) {
@@ -351,8 +426,11 @@ type Goal =
   };
 
 interface Verdict {
-  /** Whether the goal of `fleetctl wait` is met. `blocked` means that it will not be met unless somebody acts. */
-  readonly state: "met" | "waiting" | "blocked";
+  /**
+   * Whether the goal of `fleetctl wait` is met. `blocked` means that it will not be met unless somebody acts, `outdated`
+   * that the status does not cover the awaited change yet, and `replaced` that this change is gone.
+   */
+  readonly state: "met" | "waiting" | "outdated" | "blocked" | "replaced";
   readonly text: string;
 }
 
@@ -377,6 +455,10 @@ function among(names: readonly string[], given: string): string {
   const name = names.find((known) => known.toLowerCase() === given.toLowerCase());
   if (name !== undefined) return name;
   throw new InvalidArgumentError(`Expected one of ${names.join(", ")}${suggestion(given, names) || "."}`);
+}
+
+function isStatusGoal(goal: Goal): boolean {
+  return goal.kind === "condition" || (goal.kind === "jsonpath" && /^\W*status\b|^\W*\.\./.test(goal.path));
 }
 
 function isReadyGoal(goal: Goal): boolean {
@@ -410,7 +492,7 @@ function judgeGoal(goal: Goal, resource: ResourceOf[ResourceKind] | undefined): 
   if (resource === undefined) return verdict(goal.kind === "delete", "it does not exist");
   if (goal.kind === "create" || goal.kind === "delete") return verdict(goal.kind === "create", "it exists");
   const { status } = resource;
-  const isOfStatus = goal.kind === "condition" || /^\W*status\b|^\W*\.\./.test(goal.path);
+  const isOfStatus = isStatusGoal(goal);
   if (isOutdated(resource) && isOfStatus) return verdict(false, "the operator has not processed this spec yet");
   const hasEnded = resource.kind === "TaskRun" && resource.status !== undefined && isTerminalRun(resource.status.phase);
   if (goal.kind === "jsonpath") {

@@ -1,11 +1,14 @@
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
+import { OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
 import type { Condition } from "../../../contracts/resources/resource.ts";
+import type { StagedKind } from "../../../fleet/ports/resource_store.ts";
 import { offlineTargetsLeft, stalledCondition } from "../../../fleet/resources/conditions.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { addGoodRollout, heldRollout } from "../../../testing/fleetctl/troubled_fleet.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import { release } from "../../../testing/samples/operator_samples.ts";
 import { endedStatus, runSpec } from "../../../testing/samples/task_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { EXIT } from "../../errors.ts";
@@ -280,3 +283,81 @@ Deno.test("wait and status give up on a stalled release that offline devices hav
   await fleet.release("agent", { waitForOffline: false }, { ...DONE, current: 0, rolledBack: 1, conditions });
   assertEquals(await waitAndStatusCodes(fleet, "release", "agent"), [EXIT.blocked, EXIT.blocked]);
 });
+
+/** Starts a wait, edits the resource's spec, and then lets the edited resource become ready. */
+async function waitDuring(fleet: MemoryFleet, kind: StagedKind, name: string, edit: object, goals = "") {
+  const terminal = new MemoryTerminal();
+  const waiting = runLine(fleet, `wait ${kind}/${name} --for condition=Ready ${goals} --timeout 1m`, { terminal });
+  await waitUntil("the wait to begin", () => terminal.stderr.includes("waiting for"));
+  await finishWith(fleet, kind, name, edit);
+  return { code: (await waiting).code, err: terminal.stderr };
+}
+
+Deno.test("wait fails if its version or targets are replaced, and outlasts edits that only steer the rollout", async () => {
+  const { artifacts } = release({ name: "busy" }).spec;
+  const both = { paused: true, revision: 2, acknowledgedHold: "h", soakSeconds: 1, maxInFlight: 1 };
+  const cases: [StagedKind, object, number][] = [
+    ["AgentRelease", both, EXIT.ok],
+    ["AgentRelease", { artifacts: artifacts.map((one) => ({ ...one, url: `${one.url}?renewed` })) }, EXIT.ok],
+    ["AgentRelease", { artifacts: artifacts.map((one) => ({ ...one, sha256: "f".repeat(64) })) }, EXIT.conflict],
+    ["AgentRelease", { version: "0.0.1" }, EXIT.conflict],
+    ["FleetDeployment", both, EXIT.ok],
+    ["FleetDeployment", { podmanV0: { containers: [{ name: "app", image: "registry.example/a:0" }] } }, EXIT.conflict],
+    ["FleetDeployment", { targetSelector: { matchLabels: { site: "lab" } } }, EXIT.conflict],
+  ];
+  for (const [kind, edit, expected] of cases) {
+    const name = kind === "AgentRelease" ? "busy" : "web";
+    const { code, err } = await waitDuring(await sampleFleet(), kind, name, edit);
+    assertEquals([code, err.includes("stopped waiting for")], [expected, expected !== EXIT.ok], JSON.stringify(edit));
+  }
+});
+
+Deno.test("a wait that names a version in a goal waits for that version to arrive", async () => {
+  const goal = "--for jsonpath={.spec.version}=9.0.0";
+  assertEquals(
+    (await waitDuring(await sampleFleet(), "AgentRelease", "busy", { version: "9.0.0" }, goal)).code,
+    EXIT.ok,
+  );
+});
+
+Deno.test("wait is not misled by a watch that lags behind an earlier write", async () => {
+  const [fleet, replica] = [await sampleFleet(), await sampleFleet()];
+  await finishWith(fleet, "AgentRelease", "done", { version: "9.0.0" }, false);
+  fleet.store.watch = replica.store.watch.bind(replica.store);
+  assertEquals((await runLine(fleet, "wait release/done --for condition=Ready --timeout 0")).code, EXIT.unfinished);
+});
+
+Deno.test("wait accepts no Ready of a release from before a label has given it another device", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.reportAt(BUCKETS.resources, OPERATOR_INFO_KEY, {
+    version: "0.5.0",
+    form: "script",
+    groupSource: "device-spec",
+  }, 0);
+  await fleet.release("agent", { targetSelector: { matchLabels: { ring: "early" } } }, DONE);
+  await fleet.device("d1", ["edge"], sampleDeviceStatus({ desiredReason: "NoRelease" }));
+  const wait = (timeout: string, terminal = new MemoryTerminal()) =>
+    runLine(fleet, `wait release/agent --for condition=Ready --timeout ${timeout}`, { terminal });
+  assertEquals((await wait("0")).code, EXIT.ok);
+  await runLine(fleet, "label device d1 ring=early");
+  const terminal = new MemoryTerminal();
+  const waiting = wait("1m", terminal);
+  await waitUntil("the wait to name the device", () => terminal.stderr.includes("d1 has yet to follow"));
+  // The release's status is right again, so no event of the watch ends the wait.
+  await runLine(fleet, "label device d1 ring-");
+  assertEquals((await waiting).code, EXIT.ok);
+});
+
+async function finishWith({ store }: MemoryFleet, kind: StagedKind, name: string, edit: object, isReady = true) {
+  const stored = await store.get(kind, name);
+  assert(stored !== null);
+  const edited = await store.replace(
+    kind,
+    { name, labels: {}, spec: { ...stored.spec, ...edit } },
+    stored.metadata.resourceVersion,
+  );
+  assert(edited.ok);
+  const { generation, resourceVersion } = edited.resource.metadata;
+  const status = { ...DONE, ready: 2, pending: 0, observedGeneration: generation };
+  if (isReady) await store.replaceStatus(kind, name, status, resourceVersion);
+}

@@ -28,6 +28,7 @@ import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { stampOf, withNewValue } from "../../secrets/own_secrets.ts";
 import { readValue, type ValueOptions } from "../../secrets/read_value.ts";
 import { delaysOf, type Preview, previewOf, readUsage, usersOf } from "../../secrets/usage.ts";
+import { secretChange } from "../../waiting/awaited_change.ts";
 import { takeTimeout, waitCommand } from "../resources/wait.ts";
 import { tableLayout } from "../listing.ts";
 
@@ -156,7 +157,7 @@ async function setCommand(
     // Honor `--wait` although the value is unchanged. Otherwise a CI job that failed because of this value would pass
     // when it is run again.
     const { using } = (await readPreview(secret, context)).deployments;
-    return await waitUntilReady(using, new Map(), options, context, signal);
+    return await waitUntilReady(using, new Map(), secret, options, context, signal);
   }
   const unknown = await unknownOwnerWarning(ref, context) ?? await unknownRegistryWarning(ref, context);
   if (unknown !== undefined) await note(terminal, `warning: ${unknown}`);
@@ -271,7 +272,7 @@ async function review(
   }
   await write(next);
   await terminal.out(`${secretText(ref)} ${DONE[verb]}\n`);
-  return awaited === undefined ? EXIT.ok : await waitUntilReady(awaited.using, marks, options, context, signal);
+  return awaited === undefined ? EXIT.ok : await waitUntilReady(awaited.using, marks, next, options, context, signal);
 }
 
 function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): Promise<Preview> {
@@ -309,6 +310,7 @@ function isTryingAgain({ failed, rollout }: FleetDeploymentStatus): boolean {
 async function waitUntilReady(
   names: ReadonlySet<string>,
   marks: Map<string, string>,
+  secret: StoredSecret,
   { ref, timeoutS }: Change,
   context: CommandContext,
   signal: AbortSignal,
@@ -324,6 +326,7 @@ async function waitUntilReady(
       selector: {},
       for: [{ kind: "condition", type: "Ready", status: "True" }],
       timeoutS,
+      changeOf: () => secretChange(withoutValues(secret), context.fleet),
       whyOutdated: ({ kind, metadata: { name }, spec, status }) => {
         if (kind !== "FleetDeployment") return undefined;
         if (statusFingerprint(status, ref) !== marks.get(name)) marks.delete(name);

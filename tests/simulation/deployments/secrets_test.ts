@@ -2,6 +2,7 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { setImmediate } from "node:timers/promises";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { recordResume } from "../../../fleet/access/resume_record.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
@@ -402,6 +403,52 @@ containerTest("secret set --wait fails on a typo, also the second time, and pass
   assertStringIncludes(await waited("set key --device d1", "own"), "web condition met");
   assertEquals(world.pasts, { "a+one a+typo a+one": 1, "a+one": 1, "a+one a+own": 1 });
   assertStringIncludes(await waited("set unused --group edge", "x"), "nothing to wait for");
+});
+
+const WAIT = "wait deployment/web --for condition=Ready --timeout";
+
+for (const groupSource of ["device-spec", "bucket"]) {
+  containerTest(`wait accepts no Ready from before a secret or label (groups from ${groupSource})`, async (world) => {
+    await running(world, 3);
+    const info = { version: "0.5.0", form: "script", groupSource };
+    await world.bucket(BUCKETS.resources).put(OPERATOR_INFO_KEY, bytesOf(JSON.stringify(info)));
+    for (const line of ["secret set key --group edge", "secret set key --device d1", "label device d0 site=north"]) {
+      const before = await world.deployment();
+      await fleetctl(world, line, line);
+      assertEquals(await world.deployment(), before);
+      assertMatch(await fleetctl(world, `${WAIT} 0`), /timed out .*: d\d has yet to follow/);
+      await settled(world);
+      assertStringIncludes(await fleetctl(world, `${WAIT} 0`), "web condition met");
+    }
+  });
+}
+
+containerTest("wait accepts no Ready from before a device has joined the deployment's group", async (world) => {
+  await running(world, 3);
+  const info = { version: "0.5.0", form: "script", groupSource: "device-spec" };
+  await world.bucket(BUCKETS.resources).put(OPERATOR_INFO_KEY, bytesOf(JSON.stringify(info)));
+  await world.edit("d1", {}, ["spare"]);
+  await settled(world);
+  assertStringIncludes(await fleetctl(world, `${WAIT} 0`), "web condition met");
+  await world.edit("d1", {}, ["edge"]);
+  assertStringIncludes(await fleetctl(world, `${WAIT} 0`), "d1 has yet to follow");
+});
+
+containerTest("a wait fails if its secret is undone before the devices are ready with it", async (world) => {
+  await running(world, 3);
+  const [away] = world.devices;
+  assert(away !== undefined);
+  away.isOnline = false;
+  const texts: string[] = [];
+  const start = (line: string) => fleetctl(world, line, "two").then((text) => texts.push(text));
+  const waits = [start("secret set key --group edge --wait --timeout 1m")];
+  await world.run(3);
+  waits.push(start(`${WAIT} 1m`));
+  await world.run(3);
+  await fleetctl(world, "secret undo key --group edge");
+  away.isOnline = true;
+  while (texts.length < waits.length) await world.run(1);
+  for (const text of texts) assertMatch(text, /stopped waiting .*: the secret key of group edge was undone/);
 });
 
 containerTest("secret set --wait outlasts the hold that its value is about to end", async (world) => {
