@@ -32,6 +32,12 @@ import { type RolloutStatus, rolloutStatus } from "../rollouts/rollout_record.ts
 import { described, withRules } from "../core/schema.ts";
 import { waitForOffline } from "../resources/spec_fields.ts";
 
+/**
+ * The default soak of a release, in s. An agent that takes devices offline can need minutes to do so, and its silence
+ * takes minutes more to show.
+ */
+export const RELEASE_SOAK_DEFAULT_S = 600;
+
 /** Decodes one artifact of a release. */
 export const releaseArtifact: Decoder<ReleaseArtifact> = object({
   arch: described("The architecture that it runs on.", architecture),
@@ -70,7 +76,7 @@ const releaseSpecShape: Decoder<ReleaseSpecShape> = object({
     { default: 0 },
   ),
   soakSeconds: described(
-    "How long the canaries and the first wave must run the version without a restart. By default 45.",
+    `How long the canaries and the first wave must run the version without a restart. By default ${RELEASE_SOAK_DEFAULT_S}.`,
     optional(integer(0, SOAK_MAX_S)),
   ),
   maxInFlight: described(

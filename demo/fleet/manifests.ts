@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { RELEASE_SOAK_DEFAULT_S } from "../../contracts/releases/agent_release.ts";
 import { API_VERSION } from "../../contracts/resources/resource.ts";
 
 /** What a release says. */
@@ -64,6 +65,7 @@ spec:
   allowedGroups: [${group}]
   targetSelector: ${selector}
   priority: ${priority}
+  soakSeconds: 2  # for the demo only; the default is ${RELEASE_SOAK_DEFAULT_S}
 `;
 }
 

@@ -17,12 +17,6 @@ import type { ValueSource } from "../secrets/device_values.ts";
 import type { Report } from "./reports.ts";
 import { changedImages, workloadTitle } from "../display/images.ts";
 
-/**
- * A deployment's default trial period (soak) is this many times as long as an agent release's. An agent may check
- * its containers only once a minute, so the shorter trial of an agent release could end before a crash shows.
- */
-const DEFAULT_SOAK_FACTOR = 2;
-
 /** The parts of a deployment that roll out separately: containers (`version`), and secrets and labels (`values`). */
 export type Part = "version" | "values";
 
@@ -121,7 +115,6 @@ export const deploymentChange = memoize(({ metadata, spec, status }: FleetDeploy
   content: workloadVersion(spec.podmanV0),
   listsEarlier: true,
   settings: spec,
-  defaultSoakFactor: DEFAULT_SOAK_FACTOR,
   // The status summarizes one rollout at a time. If `valueChange` is set, the summary is about an edited secret or
   // label instead of the containers, so ignore it.
   summary: status?.valueChange === undefined ? summaryIn({ metadata, status }) : undefined,

@@ -7,6 +7,7 @@ import {
   type AgentRelease,
   type AgentReleaseStatus,
   agentReleaseStatus,
+  RELEASE_SOAK_DEFAULT_S,
   type ReleaseArtifact,
 } from "../../contracts/releases/agent_release.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
@@ -230,7 +231,7 @@ async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess
 
 function progressFields({ spec, status }: AgentRelease): Field[] {
   const downloaded = status?.downloadedBytes === undefined ? undefined : byteSize(status.downloadedBytes);
-  return [...rolloutFields(spec, status?.rollout), ["Downloaded", downloaded]];
+  return [...rolloutFields(spec, status?.rollout, `${RELEASE_SOAK_DEFAULT_S} s`), ["Downloaded", downloaded]];
 }
 
 /** Builds the short description of a release that `fleetctl release status` shows. */

@@ -3,7 +3,12 @@
  *
  * @module
  */
-import { type AgentRelease, type AgentReleaseSpec, matchArtifact } from "../../contracts/releases/agent_release.ts";
+import {
+  type AgentRelease,
+  type AgentReleaseSpec,
+  matchArtifact,
+  RELEASE_SOAK_DEFAULT_S,
+} from "../../contracts/releases/agent_release.ts";
 import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { canonicalDigest, sha256Hex } from "../../contracts/core/digest.ts";
@@ -58,7 +63,7 @@ export const releaseChange = memoize(({ metadata, spec, spec: { version }, statu
   subject: SUBJECT,
   identity: rolloutIdentity(spec),
   content: version,
-  settings: spec,
+  settings: { ...spec, soakSeconds: spec.soakSeconds ?? RELEASE_SOAK_DEFAULT_S },
   summary: summaryIn({ metadata, status }),
 }));
 

@@ -30,7 +30,7 @@ export type Progress = "done" | "blocked" | "unfinished";
 export function rolloutFields(
   { maxInFlight, soakSeconds }: RolloutSettings,
   rollout: RolloutStatus | undefined,
-  defaultSoak = "two heartbeats",
+  defaultSoak: string,
 ): Field[] {
   const { rule, canaries, canariesPassed, waves = [] } = rollout ?? {};
   const soak = `soak: ${soakSeconds === undefined ? defaultSoak : `${soakSeconds} s`}`;

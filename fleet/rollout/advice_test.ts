@@ -4,7 +4,7 @@ import { rolloutFields } from "./advice.ts";
 
 function canariesText(waves: WaveStatus[]) {
   const begun = { identity: "a".repeat(64), startedAt: "2026-06-01T00:00:00.000Z", canaries: 0, canariesPassed: 0 };
-  return rolloutFields({ soakSeconds: 60 }, { ...begun, rule: "AllAtOnce", waves }).find(([name]) =>
+  return rolloutFields({ soakSeconds: 60 }, { ...begun, rule: "AllAtOnce", waves }, "").find(([name]) =>
     name === "Canaries"
   )?.[1];
 }

@@ -8,22 +8,12 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { Canary } from "../../contracts/rollouts/rollout_record.ts";
 import { hasFailedByChange, isExpectedBack, type Process, type Target } from "./target.ts";
 
-/**
- * How many heartbeats a device's soak (trial period) lasts by default. One would be too few, because it could arrive
- * right after the change.
- */
-const SOAK_DEFAULT_HEARTBEATS = 2;
 /** How long a device can go without progress before it counts as late, in ms. This allows for a slow download. */
 export const LATE_AFTER_MS = 3_600_000;
 
-/**
- * Returns the default length of a device's soak (its trial period), in ms, before `defaultSoakFactor` multiplies it.
- *
- * The soak should end with the device's second heartbeat, even if that arrives a little early. So it lasts 1.5
- * heartbeat intervals instead of 2. A heartbeat also counts as overdue after this time.
- */
-export function defaultSoakMs(heartbeatIntervalMs: number): number {
-  return (SOAK_DEFAULT_HEARTBEATS - 0.5) * heartbeatIntervalMs;
+/** How long a device can go without a heartbeat before it is overdue, in ms. */
+export function overdueAfterMs(heartbeatIntervalMs: number): number {
+  return 1.5 * heartbeatIntervalMs;
 }
 
 type Soak = NonNullable<Canary["soak"]>;

@@ -78,11 +78,20 @@ export function judgeCanaries(record: RolloutRecord, facts: RolloutFacts & SoakF
       ? stored === undefined && !listedIn(record).taken.has(id)
       : !target.isOnline && (target.stage === "due" || target.stage === "waiting");
     if (isGone) return [];
-    const { result, soak } = judgeAttempt(target, stored, facts);
+    const { result, soak } = judgeAttempt(target, stored, { ...facts, soakMs: soakMsFor(record, id, facts.soakMs) });
     const withdrawal = facts.retirement(id) ?? `is no longer a target of this ${facts.change.noun}`;
     const hold = target === undefined ? ["CanaryWithdrawn", withdrawal] as const : holdOf(result, target, facts);
     return { canary: defined({ id, soak }), hasPassed: result === "passed", hold };
   });
+}
+
+/**
+ * How long a device must soak, in ms. A canary is judged until all canaries have passed, but one that has passed does
+ * not soak again when the soak gets longer. It does after a reboot, which the change may have caused.
+ */
+export function soakMsFor({ cohorts = [], members }: RolloutRecord, id: string, soakMs: number): number {
+  const hasPassed = cohorts.some(({ succeeded, wave }) => wave === 1 && succeeded.includes(id));
+  return hasPassed && members.find((canary) => canary.id === id)?.soak?.reboots === undefined ? 0 : soakMs;
 }
 
 function holdOf(result: Result, target: Target, { change, nowMs }: RolloutFacts): JudgedCanary["hold"] {

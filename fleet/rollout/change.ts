@@ -40,8 +40,6 @@ export interface Change {
   /** Identifies the version being rolled out. It does not change when the rollout is retried. */
   readonly content: string;
   readonly settings: RolloutSettings;
-  /** Multiplies the default trial period (soak). It is set for deployments, whose failures take longer to show. */
-  readonly defaultSoakFactor?: number;
   /**
    * The rollout's progress, from the resource's status. The value is `"unguarded"` if an old control plane handled the
    * change: it updated all devices at once and recorded no progress.
@@ -80,7 +78,7 @@ export interface RolloutFacts {
   /**
    * How long a device can go without a heartbeat before it is overdue, in ms: 1.5 heartbeat intervals. Uses include:
    * - Devices that fall silent within this time of each other might be victims of the same outage.
-   * - The default trial period (soak) is this time, multiplied by `defaultSoakFactor` for a deployment.
+   * - A deployment's default trial period (soak) is twice this time.
    */
   readonly overdueMs: number;
   /**
@@ -111,10 +109,14 @@ export function judgedContent({ content: name }: Change, sinceMs: number) {
   return { name, since: new Date(Math.max(0, sinceMs)).toISOString() };
 }
 
+/**
+ * The length of a soak, in ms. Only a deployment's settings can lack it. Its default is three heartbeats, because an agent
+ * may check its containers only once a minute.
+ */
 export function soakMsOf(
-  { change: { defaultSoakFactor = 1, settings }, overdueMs }: Pick<RolloutFacts, "change" | "overdueMs">,
+  { change: { settings }, overdueMs }: Pick<RolloutFacts, "change" | "overdueMs">,
 ): number {
-  return settings.soakSeconds === undefined ? overdueMs * defaultSoakFactor : settings.soakSeconds * 1_000;
+  return settings.soakSeconds === undefined ? 2 * overdueMs : settings.soakSeconds * 1_000;
 }
 
 /** Whether the change goes back to a stable version, or to a version that has run well on a target before. */

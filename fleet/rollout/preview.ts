@@ -7,7 +7,7 @@
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
 import type { Awaited, RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { sameJson } from "../resources/same_json.ts";
-import { defaultSoakMs } from "./attempt.ts";
+import { overdueAfterMs } from "./attempt.ts";
 import type { RolloutFacts, StartFacts } from "./change.ts";
 import { type Gate, gateOf } from "./gate.ts";
 import { currentRollout } from "./recovery.ts";
@@ -35,7 +35,7 @@ export function previewRollout(
   given: Pick<RolloutFacts, "change" | "targets" | "others" | "nowMs">,
 ): RolloutPreview {
   const changesOn = assumedChanges(stored, given);
-  const facts = { ...given, overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS), retirement: () => undefined, changesOn };
+  const facts = { ...given, overdueMs: overdueAfterMs(HEARTBEAT_INTERVAL_MS), retirement: () => undefined, changesOn };
   let record = currentRollout(stored, facts);
   // Repeat until nothing changes, because one step can enable another: filling a wave can let the next wave start.
   for (let steps = 0; steps < STEPS_MAX; steps++) {

@@ -13,6 +13,7 @@ import {
 } from "../../contracts/rollouts/rollout_record.ts";
 import { withFirstName } from "../display/format.ts";
 import { judgeAttempt } from "./attempt.ts";
+import { soakMsFor } from "./canaries.ts";
 import { type RolloutFacts, soakMsOf } from "./change.ts";
 import { gateOf } from "./gate.ts";
 import { isCanary, isPresent, type Target } from "./target.ts";
@@ -75,7 +76,8 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     if (delay !== undefined) return [{ id, ...delay }];
     // Check whether the stored soak (trial period) is still running. A restart of the agent or containers under test
     // ends the soak, but does not delete its record.
-    const { result, soak } = judgeAttempt(target, soaks.get(id), { nowMs, soakMs, isOutage: false });
+    const soakFacts = { nowMs, soakMs: soakMsFor(record, id, soakMs), isOutage: false };
+    const { result, soak } = judgeAttempt(target, soaks.get(id), soakFacts);
     const isSoaking = target.stage === "done" && result !== "restarted" && result !== "passed";
     if (!isSoaking || soak === undefined) return [];
     // A soak (trial period) ends only when a heartbeat arrives after its time is up. An idle device on a metered link

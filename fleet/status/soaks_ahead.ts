@@ -10,7 +10,7 @@ import { awaitedBy } from "../display/waiting_text.ts";
 import { changeOf, targetCounts } from "../kinds/staged.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { isStopped } from "../rollout/advice.ts";
-import { defaultSoakMs } from "../rollout/attempt.ts";
+import { overdueAfterMs } from "../rollout/attempt.ts";
 import { soakMsOf } from "../rollout/change.ts";
 import { isWithCanaries } from "../rollout/conditions.ts";
 import { WAVE_GROWTH } from "../rollout/waves.ts";
@@ -27,7 +27,7 @@ export function soakingAheadMs(resource: StagedResource, nowMs: number): number 
   if (isStopped(resource) || isWithCanaries(status?.rollout) || needsWindow) return undefined;
   if (awaited.some(({ reason }) => reason !== "Soak" && reason !== "NextWave")) return undefined;
 
-  const soakMs = soakMsOf({ change: changeOf(resource), overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS) });
+  const soakMs = soakMsOf({ change: changeOf(resource), overdueMs: overdueAfterMs(HEARTBEAT_INTERVAL_MS) });
   const { waiting } = targetCounts(resource);
   const soaks = Math.max(soaking ? 1 : 0, ...waves.map((wave) => wavesToWiden(wave, waiting)));
   if (awaited.length === 0) return soaks * soakMs;

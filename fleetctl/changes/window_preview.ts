@@ -10,7 +10,7 @@ import { deploymentChange } from "../../fleet/deployments/staged_deployment.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { openingLines, windowAdvice } from "../../fleet/display/window_text.ts";
 import type { StagedResource } from "../../fleet/ports/resource_store.ts";
-import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";
+import { overdueAfterMs } from "../../fleet/rollout/attempt.ts";
 import { soakMsOf } from "../../fleet/rollout/change.ts";
 import { localTimeText } from "../../lib/window_times.ts";
 import { type Forecast, forecast, waitsOf, windowStatusOf } from "../../fleet/windows/outlook.ts";
@@ -30,7 +30,7 @@ export function windowPreview(
   if (resource.kind !== "FleetDeployment") return undefined;
   const waits = waitsOf(targets);
   const status = windowStatusOf(waits);
-  const soakMs = soakMsOf({ change: deploymentChange(resource), overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS) });
+  const soakMs = soakMsOf({ change: deploymentChange(resource), overdueMs: overdueAfterMs(HEARTBEAT_INTERVAL_MS) });
   // A paused or held rollout gets no forecast of start times, because nobody knows when it will continue.
   if (resource.spec.paused || record.hold !== undefined) return status;
   return status && { ...status, ...forecast(waits, { spec: resource.spec, soakMs, nowMs, record }) };

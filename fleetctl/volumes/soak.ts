@@ -11,7 +11,7 @@ import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { deploymentChange } from "../../fleet/deployments/staged_deployment.ts";
 import { whyLeftAlone } from "../../fleet/devices/holds.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/ports/fleet_access.ts";
-import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";
+import { overdueAfterMs } from "../../fleet/rollout/attempt.ts";
 import { soakMsOf } from "../../fleet/rollout/change.ts";
 
 interface SoakFacts {
@@ -45,6 +45,6 @@ export async function readSoakLeftMs(device: Device, deployment: FleetDeployment
   const { name } = deployment.metadata;
   const reported = await Promise.all([fleet.rolloutRecord("FleetDeployment", name), fleet.valuesRecord(name)]);
   const records = reported.flatMap((record) => reportedValue(record) ?? []);
-  const soakMs = soakMsOf({ change: deploymentChange(deployment), overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS) });
+  const soakMs = soakMsOf({ change: deploymentChange(deployment), overdueMs: overdueAfterMs(HEARTBEAT_INTERVAL_MS) });
   return soakLeftMs(device.metadata.name, { nowMs: fleet.nowMs(), records, soakMs });
 }

@@ -24,7 +24,7 @@ import {
 import { FIRST_WAVE_SIZE } from "../../contracts/rollouts/wave_limits.ts";
 import { takenUpgrade } from "../../fleet/releases/staged_release.ts";
 import type { StagedResource } from "../../fleet/ports/resource_store.ts";
-import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";
+import { overdueAfterMs } from "../../fleet/rollout/attempt.ts";
 import { retirementText } from "../../fleet/rollout/canaries.ts";
 import type { Change, RolloutFacts, TakenChange } from "../../fleet/rollout/change.ts";
 import { listedIn, placesOf } from "../../fleet/rollout/gate.ts";
@@ -274,7 +274,7 @@ export class Rollouts<R extends StagedResource> {
         }
       },
       changesOn: (id) => [...takenUpgrade(fleet.device(id)?.device?.status), ...this.#kind.workloadsOn(id)],
-      overdueMs: defaultSoakMs(this.#context.heartbeatIntervalMs),
+      overdueMs: overdueAfterMs(this.#context.heartbeatIntervalMs),
       retirement: (id) => retirementText(fleet.device(id)?.device?.spec.retired),
       // `kubectl apply` writes one resource after another, so canary labels may arrive just after the rollout starts.
       // `Math.abs` keeps the wait short if the broker's clock has been set back since `startedAt`.

@@ -138,7 +138,7 @@ export class InProcessFleet implements AsyncDisposable {
 
   /** Creates or replaces a release of version 1.1.0 for the group `edge`. */
   async release(name: string, changes: Partial<AgentReleaseSpec> = {}): Promise<void> {
-    const input = { name, labels: {}, spec: release({ name, ...changes }).spec };
+    const input = { name, labels: {}, spec: release({ name, soakSeconds: 0, ...changes }).spec };
     await waitUntil(`release ${name}`, async () => {
       const present = await this.store.get("AgentRelease", name);
       if (present === null) return (await this.store.create("AgentRelease", input)).ok;

@@ -30,7 +30,7 @@ export const CHANGE: Change = {
   subject: "agent",
   identity: digest("a"),
   content: "new",
-  settings: {},
+  settings: { soakSeconds: 45 },
   summary: undefined,
 };
 

@@ -219,7 +219,7 @@ spec:
                   maximum: 1000000
                   default: 0
                 soakSeconds:
-                  description: How long the canaries and the first wave must run the version without a restart. By default 45. From 0 to
+                  description: How long the canaries and the first wave must run the version without a restart. By default 600. From 0 to
                     86400.
                   type: integer
                   format: int64

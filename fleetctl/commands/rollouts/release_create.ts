@@ -5,7 +5,11 @@
  */
 import { relative } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
-import type { AgentRelease, ReleaseArtifact } from "../../../contracts/releases/agent_release.ts";
+import {
+  type AgentRelease,
+  RELEASE_SOAK_DEFAULT_S,
+  type ReleaseArtifact,
+} from "../../../contracts/releases/agent_release.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { SOAK_MAX_S } from "../../../contracts/core/limits.ts";
 import { ociTag } from "../../../contracts/releases/oci_artifact.ts";
@@ -33,12 +37,6 @@ import type { CommandContext, CommandRunner, FleetctlWorld } from "../../runner.
 import { applyCommand, readPreview } from "../resources/apply.ts";
 import { addPushOptions } from "./artifact.ts";
 import { similarName } from "../listing.ts";
-
-/**
- * The default of `--soak`, in s: how long the first devices must run a new agent before more get it. It is longer than
- * a manifest's default, to catch failures that take minutes to show.
- */
-const SOAK_DEFAULT_S = 600;
 
 const HELP = `
 Examples:
@@ -96,7 +94,8 @@ export function addReleaseCreate(release: Command, runner: CommandRunner): void 
     )
     .option(
       "--soak <time>",
-      "how long the first devices must run the new agent before others get it, such as 30s or 1h (default: 10m)",
+      "how long the first devices must run the new agent before others get it, such as 30s or 1h " +
+        `(default: ${RELEASE_SOAK_DEFAULT_S / 60}m)`,
       parseSoak,
     )
     .option("--print", "print the manifest instead of applying it; needs no fleet");
@@ -168,7 +167,7 @@ function manifestOf({ artifacts, group, name, selector, soak, version }: CreateR
     artifacts,
     allowedGroups: group ? [...new Set(group)] : stored?.spec.allowedGroups,
     targetSelector: selector ? { matchLabels: selector } : stored?.spec.targetSelector ?? {},
-    soakSeconds: soak ?? stored?.spec.soakSeconds ?? SOAK_DEFAULT_S,
+    soakSeconds: soak ?? stored?.spec.soakSeconds ?? RELEASE_SOAK_DEFAULT_S,
   };
   // The uid and generation make the apply fail with a conflict if somebody changes the release meanwhile.
   const metadata = { name, ...stored && { uid: stored.metadata.uid, generation: stored.metadata.generation } };

@@ -10,7 +10,7 @@ import { FIRST_WAVE_SIZE } from "../../../contracts/rollouts/wave_limits.ts";
 import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { rebootsOften } from "./blame_referee.ts";
-import { commandFor, contentIn, type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
+import { commandFor, contentIn, type Flaw, type Kind, KINDS, RESOURCES, specOf, usualSoak } from "./changes.ts";
 import type { Machine } from "./machine.ts";
 import { HARMED_MIN } from "./plain_harm.ts";
 import { PREVIEW_S, PreviewReferee } from "./preview_referee.ts";
@@ -55,7 +55,7 @@ export class Admin {
     const mayNarrow = kind !== "release" || truth.flawOf(kind) === undefined;
     const manifest = await world.edited(kind, {
       ...await this.#specOf(kind, content),
-      soakSeconds: dice.pick([undefined, undefined, undefined, 120]),
+      soakSeconds: dice.pick([undefined, undefined, undefined, 120]) ?? usualSoak(kind).soakSeconds,
       maxInFlight: dice.pick([undefined, undefined, undefined, 3, 8]),
       targetSelector: dice.chance(0.2) && mayNarrow ? { matchLabels: { ring: "early" } } : {},
       ...settings,

@@ -115,3 +115,8 @@ export function specOf(kind: Kind, content: number) {
   }));
   return { version: versionOf(content), artifacts };
 }
+
+/** The usual soak in a story. A release's default of ten minutes would outlast every flaw, and make stories slow. */
+export function usualSoak(kind: Kind): { soakSeconds: number | undefined } {
+  return { soakSeconds: kind === "release" ? 45 : undefined };
+}

@@ -4,7 +4,7 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { BUILDS, commandFor, type Flaw, type Kind, specOf } from "./changes.ts";
+import { BUILDS, commandFor, type Flaw, type Kind, specOf, usualSoak } from "./changes.ts";
 import { World } from "./world.ts";
 
 const HOUR_MS = 3_600_000;
@@ -29,7 +29,10 @@ async function withSpares(kind: Kind): Promise<World> {
 
 async function change(world: World, kind: Kind, content: number, flaw?: Flaw, settings = {}): Promise<void> {
   if (flaw !== undefined) world.flaws.set(content, flaw);
-  await world.command("apply -f -", await world.edited(kind, { ...specOf(kind, content), ...settings }));
+  await world.command(
+    "apply -f -",
+    await world.edited(kind, { ...specOf(kind, content), ...usualSoak(kind), ...settings }),
+  );
   await world.run(180);
 }
 

@@ -1,5 +1,5 @@
 import { assertEquals, assertMatch } from "@std/assert";
-import { BUILDS, commandFor, type Flaw, type Kind, specOf } from "./changes.ts";
+import { BUILDS, commandFor, type Flaw, type Kind, specOf, usualSoak } from "./changes.ts";
 import { World } from "./world.ts";
 
 const HOUR_MS = 3_600_000;
@@ -23,7 +23,7 @@ async function shops(tills = 16): Promise<World> {
 
 async function change(world: World, kind: Kind, content: number, flaw?: Flaw): Promise<void> {
   if (flaw !== undefined) world.flaws.set(content, flaw);
-  await world.command("apply -f -", await world.edited(kind, specOf(kind, content)));
+  await world.command("apply -f -", await world.edited(kind, { ...specOf(kind, content), ...usualSoak(kind) }));
 }
 
 async function standing(world: World, kind: Kind) {

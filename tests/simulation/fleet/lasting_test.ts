@@ -5,7 +5,7 @@
  */
 import { assert, assertEquals, assertMatch } from "@std/assert";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
-import { BUILDS, specOf } from "./changes.ts";
+import { BUILDS, specOf, usualSoak } from "./changes.ts";
 import { GROUP } from "./truth.ts";
 import { World } from "./world.ts";
 
@@ -209,7 +209,10 @@ for (const [moment, seconds] of [["download it", 10], ["are dead, but not yet mi
     shop.flaws.set(2, { symptom: "silences", afterS: 10 });
     const takers = new Set<string>();
     shop.onStart = ({ machine }) => takers.add(machine.id);
-    await shop.command("apply -f -", await shop.edited("release", specOf("release", 2)));
+    await shop.command(
+      "apply -f -",
+      await shop.edited("release", { ...specOf("release", 2), ...usualSoak("release") }),
+    );
     await shop.run(seconds);
     await shop.command("release retry agent --yes");
     await shop.run(300);
@@ -229,7 +232,7 @@ Deno.test("a rollout that begins while the heartbeats are lost starts with its c
 
 Deno.test("a workload that silences its devices at once costs the release before it nothing", async () => {
   await using shop = await Shop.after(1, 14, [1]);
-  await shop.command("apply -f -", await shop.edited("release", specOf("release", 3)));
+  await shop.command("apply -f -", await shop.edited("release", { ...specOf("release", 3), ...usualSoak("release") }));
   await shop.run(300);
   shop.flaws.set(2, { symptom: "silences", afterS: 0 });
   await shop.deploy(2);
@@ -255,7 +258,7 @@ Deno.test("devices that return, install a workload and die while no operator run
 
 Deno.test("devices that soak one binary of a version do not fill the first wave of another", async () => {
   await using shop = await Shop.after(1, 30, []);
-  await shop.command("apply -f -", await shop.edited("release", specOf("release", 2)));
+  await shop.command("apply -f -", await shop.edited("release", { ...specOf("release", 2), ...usualSoak("release") }));
   await shop.run(40);
   const { spec } = await shop.store.get("AgentRelease", "agent") ?? {};
   assert(spec !== undefined);

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import type { Finding } from "../../../fleet/status/finding.ts";
-import { BUILDS, type Kind, specOf } from "./changes.ts";
+import { BUILDS, type Kind, specOf, usualSoak } from "./changes.ts";
 import { QUIET_MS } from "./pace.ts";
 import { World } from "./world.ts";
 
@@ -27,7 +27,7 @@ function switchOff(world: World, ids: string): void {
   for (const [id, machine] of world.machines) if (ids.includes(id)) machine.hasNetwork = false;
 }
 
-async function apply(world: World, kind: Kind, soakSeconds?: number): Promise<void> {
+async function apply(world: World, kind: Kind, soakSeconds = usualSoak(kind).soakSeconds): Promise<void> {
   await world.command("apply -f -", await world.edited(kind, { ...specOf(kind, 1), soakSeconds }));
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { BUILDS, commandFor, type Flaw, type Kind, specOf } from "./changes.ts";
+import { BUILDS, commandFor, type Flaw, type Kind, specOf, usualSoak } from "./changes.ts";
 import { World } from "./world.ts";
 
 const TILLS = ["till-0", "till-1", "till-2", "till-3"];
@@ -29,7 +29,7 @@ async function openShop(kind: Kind): Promise<World> {
 
 async function change(world: World, kind: Kind, content: number, flaw?: Flaw, settings = {}): Promise<void> {
   if (flaw !== undefined) world.flaws.set(content, flaw);
-  const spec = { ...specOf(kind, content), soakSeconds: undefined, ...settings };
+  const spec = { ...specOf(kind, content), ...usualSoak(kind), ...settings };
   await world.command("apply -f -", await world.edited(kind, spec));
   await world.run(240);
 }

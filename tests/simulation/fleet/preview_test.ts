@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { BUILDS, specOf } from "./changes.ts";
+import { BUILDS, specOf, usualSoak } from "./changes.ts";
 import { World } from "./world.ts";
 
 const TRAITS = { build: BUILDS[0], installS: 30 };
@@ -18,7 +18,7 @@ for (
     }
     await world.startOperator();
     await world.run(35);
-    const spec = { ...specOf("release", 1), allowedGroups: ["edge"], targetSelector: {} };
+    const spec = { ...specOf("release", 1), ...usualSoak("release"), allowedGroups: ["edge"], targetSelector: {} };
     const targetSelector = { matchLabels: { ring: "early" } };
     await world.command("apply -f -", await world.edited("release", { ...spec, targetSelector }));
     await world.run(180);

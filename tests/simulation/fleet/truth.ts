@@ -15,7 +15,7 @@ export const GROUP = "--group edge";
 /** A restless device is away for half of this time. */
 export const RESTLESS_PERIOD_S = 400;
 /** The soak lasts at least this long without a setting. */
-const DEFAULT_SOAK_S = { release: 45, deployment: 90 };
+const DEFAULT_SOAK_S = { release: 600, deployment: 90 };
 
 export interface Wish {
   readonly content: number;

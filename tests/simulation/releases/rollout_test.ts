@@ -1,10 +1,11 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import { LATE_AFTER_MS } from "../../../fleet/rollout/attempt.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
-import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";
+import { ARTIFACT, release } from "../../../testing/samples/operator_samples.ts";
 import { fleetTest as test, NAME, type SimulatedFleet } from "./simulated_fleet.ts";
 
 async function start(world: SimulatedFleet, spec: Parameters<SimulatedFleet["apply"]>[0] = {}) {
@@ -12,13 +13,36 @@ async function start(world: SimulatedFleet, spec: Parameters<SimulatedFleet["app
   return await world.operator();
 }
 
-test("by default, the others follow two heartbeats after the canary", async (world) => {
+test("by default, the others follow ten minutes after the canary", async (world) => {
   const [canary, other] = [await world.add("c1"), await world.add("d1")];
-  await start(world);
+  await world.store.create("AgentRelease", { name: NAME, labels: {}, spec: release({ name: NAME }).spec });
+  await world.operator();
+  await world.run(600);
+  assertEquals(world.reached, ["c1"]);
   await world.until("AllCurrent");
-  assert(other.startedAtMs - canary.startedAtMs > 4_000);
+  assert(other.startedAtMs - canary.startedAtMs > 600_000);
   const { rule, canaries, canariesPassed } = (await world.release()).status?.rollout ?? {};
   assertEquals([rule, canaries, canariesPassed], ["CanariesFirst", 1, 1]);
+});
+
+test("a longer soak takes no pass away, during a rollout or after it", async (world) => {
+  const [, late] = [await world.add("c1"), await world.add("c2"), await world.add("d1")];
+  await start(world, { soakSeconds: 20 });
+  const passed = async () => (await world.release()).status?.rollout?.canariesPassed;
+  await world.run(15);
+  late.restart();
+  await world.until("CanaryRestarted");
+  await world.run(30);
+  assertEquals(await passed(), 1);
+  await world.apply({ soakSeconds: 600 });
+  await world.run(5);
+  assertEquals(await passed(), 1);
+
+  await world.apply({ acknowledgedHold: (await world.release()).status?.rollout?.hold?.id ?? "" });
+  await world.until("AllCurrent");
+  await world.apply({ soakSeconds: 3_600 });
+  await world.run(5);
+  assertEquals(conditionOf(await world.release(), "Ready")?.status, "True");
 });
 
 test("an agent that dies after ten minutes holds the release, even if no operator was running", async (world) => {

@@ -195,7 +195,7 @@ export class SimulatedFleet implements AsyncDisposable {
       ? await this.store.create("AgentRelease", {
         name: NAME,
         labels: {},
-        spec: release({ name: NAME, ...changes }).spec,
+        spec: release({ name: NAME, soakSeconds: 3, ...changes }).spec,
       })
       : await this.store.changeSpec("AgentRelease", NAME, changes, stored.metadata.resourceVersion);
     if (!written.ok) await this.apply(changes);
