@@ -19,7 +19,7 @@ import type { Field } from "./field.ts";
 import { reportLocalData, reportSingleDatabase } from "./local_data.ts";
 import { accessOf, readLocalFiles, type ReadOptions, statIfPresent } from "./local_files.ts";
 import { isBelow, isWithin, reportOverlap } from "./nested_mounts.ts";
-import { noteDevicePath, noteRootsFile, type Owner, reportLockedOutUser, sharedOwner } from "./owners.ts";
+import { noteDevicePath, type Owner, reportLockedOutUser, sharedOwner } from "./owners.ts";
 import type { LocalCheckout } from "./packing.ts";
 import { type ShippedFile, shippedFiles } from "./private_passwords.ts";
 import { requireSecretTargets, type SecretFile, secretsAt } from "./secret_files.ts";
@@ -259,7 +259,6 @@ async function convertToCheckout(
   const name = checkoutVolumeName(mount, context, kind);
   if (mount.isWritten) field.note("volume", `${shown} becomes ${name}`);
   if (first !== undefined && !mount.readOnly) field.note("checkout", shown);
-  if (kind === "file") noteRootsFile(mount, context.mounts, shown);
   reportLockedOutUser(mount, context.mounts, shown);
   const file = kind === "file" ? first?.target : undefined;
   return convertToVolume(mount, "named", name, defined({ ...sharedOwner(source, context.mounts), file, checkout }));
@@ -267,8 +266,8 @@ async function convertToCheckout(
 
 async function readFileCheckout(mount: LocalPath, context: MountContext): Promise<Checkout> {
   const [file] = await readMount(mount, context, { hidden: [] });
-  if (file === undefined) return {};
   await reportSingleDatabase(mount);
+  if (file === undefined) return {};
   // A path in a volume cannot have these characters, and the container never sees this name.
   const target = `/${basename(mount.source).replace(/[:,\p{Cc}]/gu, "_")}`;
   // An empty file is there for a program to fill, often with keys. Traefik refuses an `acme.json` that others can read.

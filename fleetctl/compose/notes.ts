@@ -16,8 +16,6 @@ const DIFFERENCES = {
   emptyFolder: "these folders are left out, since they have no file to carry",
   emptySubfolder: "these empty folders are left out; if a program needs one, put a file .gitkeep into it",
   unseenWrites: "mounts that overlap in the project do not share their files on a device",
-  rootsFiles: "only root can write to these files; if the image runs as another user, set user to " +
-    "its UID:GID",
   namedUser: "only the image knows the ID of a user's name, so the user may be unable to write to these paths; give " +
     "user as numbers, UID:GID",
   notExecutable: "these files cannot be executed with read_only; if the service executes one, run it through its " +

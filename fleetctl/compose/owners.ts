@@ -33,11 +33,6 @@ function ownerOf(user = "root"): Owner | undefined {
   return defined({ uid: Number(uid), gid: Number(gid) || undefined });
 }
 
-/** Notes a writable file that belongs to root, although the service's image may run as another user. */
-export function noteRootsFile({ field, readOnly, source, user }: Mount, mounts: readonly Mount[], shown: string): void {
-  if (!readOnly && user === undefined && sharedOwner(source, mounts) === undefined) field.note("rootsFiles", shown);
-}
-
 /** Reports a user who may be unable to write to the volume that replaces a local folder or file. */
 export function reportLockedOutUser(
   { field, readOnly, source, user }: Mount,

@@ -48,7 +48,7 @@ Deno.test("the reader of a file shares the checkout of its writer, who owns it",
   const { file, gid, uid } = writer?.volumes?.[0] ?? {};
   assertEquals([file, uid, gid, first.files], ["/a_b", 7, 8, undefined]);
   assertEquals<unknown>(first.volumes, [{ ...writer?.volumes?.[0], target: "/in", readOnly: true }]);
-  assertEquals([noted(err, "overlap"), noted(err, "only root")], [[], []]);
+  assertEquals(noted(err, "overlap"), []);
 });
 
 Deno.test("from-compose refuses a writable SQLite file unless a waiver names it, and ships a read-only one", async () => {
@@ -61,6 +61,8 @@ Deno.test("from-compose refuses a writable SQLite file unless a waiver names it,
     assertEquals((await converted(compose(), files, `--waive data/${name}`)).first.volumes?.[0]?.file, `/${name}`);
     assertEquals((await converted(compose(":ro"), files)).first.files?.length, 1);
   }
+  const large = await convert(web("volumes: [./big:/big]"), { big: SQLITE.padEnd(600_000) }, "--waive volumes");
+  assertStringIncludes(large.err, "error: services.web.volumes[0]: ./big is a SQLite database");
   await converted(web("volumes: [./zone.db:/zone.db]"), { "zone.db": "$TTL 60" });
 });
 

@@ -333,7 +333,6 @@ Deno.test("from-compose gives what a service may write to its user, or says why 
   assertEquals(first.volumes?.map(({ gid, uid }) => [uid, gid]), [[1000, 70], [1000, 70]]);
   for (
     const [keys, message, rest] of [
-      ["volumes: [./conf:/conf]", "if the image runs as another user, set user"],
       [`user: node, ${volumes}`, "web: node in ./data"],
       [`user: node, volumes: ["./new:/new"]`, "web: node in ./new"],
       [
