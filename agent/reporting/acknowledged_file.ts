@@ -39,6 +39,7 @@ interface AcknowledgedFileOptions {
 
 export class AcknowledgedFile {
   readonly #options: AcknowledgedFileOptions;
+  #lastTried: Acknowledged | undefined;
 
   constructor(options: AcknowledgedFileOptions) {
     this.#options = options;
@@ -62,7 +63,10 @@ export class AcknowledgedFile {
   async write(content: Acknowledged): Promise<boolean> {
     const { engine } = this.#options;
     const write = () => this.#replace(content);
-    return await write() || (engine !== null && engine.isDiskFull() && await engine.withRoom(write));
+    // Borrowing space freezes the containers for a moment, so the retries of one content do not borrow.
+    const isRetry = content === this.#lastTried;
+    this.#lastTried = content;
+    return await write() || (!isRetry && engine !== null && engine.isDiskFull() && await engine.withRoom(write));
   }
 
   async #replace(content: Acknowledged): Promise<boolean> {

@@ -27,7 +27,9 @@ export const CLUSTER_SYNCED_MS = (CLUSTER_SYNC_INTERVAL_S + 5) * 1_000;
 /** The loop is woken for each acknowledgement, so its own pause can be long. */
 const IDLE_MS = 3_600_000;
 
-const BLOCKED_TEXT = "the server has gone back in time, so the device accepts nothing new until 'fleetctl nats resume'";
+/** It names the version, because an operator of 0.5 shows only this text, and its `fleetctl` leaves no mark. */
+const BLOCKED_TEXT =
+  "the server has gone back in time, so the device accepts nothing new until 'fleetctl nats resume' of 0.6 or newer";
 
 /** Something new that the server asks of the device. Each is counted once, however often it is accepted. */
 export type Order =

@@ -35,6 +35,8 @@ async function setUp(isClustered = false) {
     bus,
     infos,
     disk: new MemoryFileSystem() as FileSystem,
+    /** How often the agent has borrowed disk space. */
+    loans: 0,
     /** What a lagging replica answers to the next reads of the device info. */
     lagging: [] as (BusEntry | null)[],
     info: async () => decodeBytes(deviceInfo, (await infos.get(ID))?.value ?? new Uint8Array(), 65_536),
@@ -52,10 +54,17 @@ async function setUp(isClustered = false) {
       const replica = await bus.bucket(BUCKETS.deviceInfo);
       const get = replica.get.bind(replica);
       replica.get = async (key) => world.lagging.shift() ?? await get(key);
+      const engine = {
+        isDiskFull: () => true,
+        withRoom<T>(step: () => Promise<T>) {
+          world.loans++;
+          return step();
+        },
+      };
       const guard: RewindGuard = new RewindGuard({
         deviceId,
         bus: { bucket: (name) => bus.bucket(name), isClustered },
-        file: new AcknowledgedFile({ deviceId, fileSystem: world.disk, path: "/count.json", engine: null, log }),
+        file: new AcknowledgedFile({ deviceId, fileSystem: world.disk, path: "/count.json", engine, log }),
         onProblem: (problem) => blockers.set("server-went-back", problem),
         clock,
         log,
@@ -201,6 +210,8 @@ Deno.test("a full disk blocks no change, and the count is saved once there is ro
   await goBack();
   agent.reconnect();
   assertEquals(await agent.follows(), false);
+  await agent.beat();
+  assertEquals(world.loans, 1);
   disk.create = create;
   await agent.beat();
   assertEquals(await (await world.start()).follows(), false);
