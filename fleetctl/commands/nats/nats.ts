@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import { NATS_CONNECT_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
 import { isWebSocketUrl } from "../../../contracts/devices/server_url.ts";
+import { FORGOTTEN_DATA, FORGOTTEN_FILES } from "../../../fleet/display/restore_checklist.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { EncryptionKey } from "../../../lib/bus/admin/callout_keys.ts";
 import { connectBus } from "../../../lib/bus/client/connect.ts";
@@ -143,17 +144,15 @@ async function restoreCommand(
   2. Read what it would write, and correct the resources that have changed since the backup.
   3. Run 'fleetctl nats resume', which shows its effect on devices first.
 Everything since ${createdAt} is forgotten. Before you resume, repeat:
-  - Devices enrolled since: give them their groups and labels, or nobody manages their containers.
-  - Devices that joined since: they wait for 'fleetctl device approve', and keep their ids.
-  - Revocations of devices that 'fleetctl device revoke' does not list: those can log in again.
-  - Revocations of join tokens. Then run 'fleetctl token confirm', or joins need approval.
-  - Changes since: apply your current manifests, and repeat deletions, pauses, holds and retirements.
-  - Secrets changed since: set their current values again, or devices go back to the older values.
+${asList(FORGOTTEN_DATA)}
 If you have restored the control plane's folder too, also repeat:
-  - Enrollments: those devices are locked out until 'fleetctl device enroll ID --readmit FILE'.
-  - Revocations and removals: revoked devices and removed administrators can log in again.
+${asList(FORGOTTEN_FILES)}
 ${LEFT_OUT} On a new server, put those back too.
 `);
+}
+
+function asList(items: readonly string[]): string {
+  return items.map((item) => `  - ${item}`).join("\n");
 }
 
 /** Warns of what would make this server refuse an intact backup. */
