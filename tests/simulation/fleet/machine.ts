@@ -25,6 +25,7 @@ import {
 } from "./changes.ts";
 import { Pace } from "./pace.ts";
 import { bootId, infoOf, type TaskPhase, taskStatusOf } from "./reports.ts";
+import { RewindWatch, type Server } from "./rewind_watch.ts";
 
 const REBOOT_MS = 40_000;
 
@@ -39,10 +40,8 @@ export interface Start {
   readonly wasFailing: boolean;
 }
 
-export interface Surroundings extends Mailbox {
+export interface Surroundings extends Mailbox, Server {
   readonly flaws: ReadonlyMap<number, Flaw>;
-  /** Null deletes the key. */
-  publish(bucket: BucketName, key: string, value: Uint8Array | null): void;
   onStart(start: Start): void;
 }
 
@@ -75,6 +74,10 @@ export class Machine {
   readonly #said = new Map<string, readonly [BucketName, string, Uint8Array | null]>();
   readonly #unsent = new Set<string>();
   readonly #attempts = new Set<string>();
+  #info: object = {};
+  #rewindWatch: RewindWatch | undefined;
+  /** Whether the agent has restarted under the watch. It then reports a deployment only once it has read its entry. */
+  #hasForgottenEntries = false;
   #boot = 1;
   #bootsAtMs: number | undefined;
   #startedAt: string;
@@ -117,6 +120,20 @@ export class Machine {
     return this.hasNetwork && !this.isRebooting && !this.isSilenced;
   }
 
+  /** Whether it has noticed that the server has gone back, and so accepts nothing. */
+  get refusesServer(): boolean {
+    return this.#rewindWatch?.isBehind ?? false;
+  }
+
+  /**
+   * Makes it count what it accepts from now on. Each count is a write that operators react to, so only the stories of
+   * snapshots turn this on, and all others keep their course.
+   */
+  watchForRewinds(): void {
+    this.#rewindWatch = new RewindWatch(this.id, this.#world);
+    this.hasMail = true;
+  }
+
   isBusyWith(kind: Kind): boolean {
     return kind === "release" ? this.#upgrade !== undefined : this.workload.statusOf(kind)?.phase === "progressing";
   }
@@ -145,6 +162,7 @@ export class Machine {
       const isStored = bucket === BUCKETS.deploymentStatus && value !== null && equal(value, storedStatus(key));
       if (!isStored) this.#unsent.add(name);
     }
+    this.hasMail ||= this.#rewindWatch !== undefined;
     this.pace.wake();
   }
 
@@ -165,7 +183,10 @@ export class Machine {
     this.#suffer();
     this.workload.tick();
     if (!this.isOnline) return;
-    if (this.hasMail) this.#readMail();
+    this.#rewindWatch?.publish(this.#info);
+    if (this.refusesServer) this.#deferred = undefined;
+    else if (this.hasMail) this.#readMail();
+    this.#rewindWatch?.publish(this.#info);
     this.flush();
     if (this.#upgrade || this.#task || this.workload.isPulling) this.pace.onChange(nowMs);
     if (this.pace.beats(nowMs)) this.#sendHeartbeat();
@@ -228,18 +249,20 @@ export class Machine {
   /** What a new agent process says first. */
   #announce(): void {
     this.pace.restart(this.#world.nowMs());
+    this.#hasForgottenEntries = this.#rewindWatch !== undefined;
     [this.hasMail, this.#startedAt] = [true, this.#now];
     this.#sayInfo();
   }
 
   #sayInfo(): void {
-    this.say(BUCKETS.deviceInfo, this.id, {
+    this.#info = {
       ...infoOf(this.traits, this.runs.release.content, this.pace.isMetered),
       deviceId: this.id,
       bootId: this.bootId,
       startedAt: this.#startedAt,
       updatedAt: this.#now,
-    });
+    };
+    this.say(BUCKETS.deviceInfo, this.id, this.#info);
   }
 
   #sendHeartbeat(): void {
@@ -254,10 +277,16 @@ export class Machine {
       uptimeMs: nowMs - startedAtMs,
     });
     const vitals = { ...beat.vitals, restarts };
-    this.#world.publish(BUCKETS.deviceHeartbeat, this.id, bytesOf({ ...beat, intervalMs, vitals, deferred }));
+    const blocked = this.refusesServer && { blocked: "the server has gone back", blockedBy: ["server-went-back"] };
+    this.#world.publish(
+      BUCKETS.deviceHeartbeat,
+      this.id,
+      bytesOf({ ...beat, intervalMs, vitals, deferred, ...blocked }),
+    );
   }
 
   #readMail(): void {
+    this.#rewindWatch?.countDesiredState(this.#world.inbox(BUCKETS.desiredState, this.id));
     this.workload.followDesiredState();
     this.#followMetering();
     const unseen = <T extends { attemptId: string }>(bucket: BucketName) =>
@@ -272,7 +301,7 @@ export class Machine {
     this.#deferred = isPutOff ? { attemptId: attempt.attemptId, reason: "DiskLow", since } : undefined;
     if (this.#upgrade !== undefined || this.#task !== undefined) return;
     if (attempt !== undefined && !isPutOff) {
-      this.#attempts.add(attempt.attemptId);
+      this.#accept(attempt);
       this.upgradeFailure = undefined;
       if (contentIn(attempt.targetVersion) === this.runs.release.content) {
         return this.#reportUpgrade(attempt, "complete");
@@ -283,10 +312,15 @@ export class Machine {
       };
       this.#reportUpgrade(attempt, "preparing");
     } else if (task !== undefined) {
-      this.#attempts.add(task.attemptId);
+      this.#accept(task);
       this.#task = { attempt: task, rebootsAtMs: this.#world.nowMs() + this.traits.installS * 1_000 };
       this.#reportTask(task, "upgrading");
     }
+  }
+
+  #accept({ attemptId }: { readonly attemptId: string }): void {
+    this.#attempts.add(attemptId);
+    this.#rewindWatch?.countOrder();
   }
 
   #followMetering(): void {
@@ -368,11 +402,19 @@ export class Machine {
   /** Call it also once the loop has acted on a tick. */
   flush(): void {
     if (this.#unsent.size === 0 || !this.isOnline) return;
-    for (const key of this.#unsent) {
-      const said = this.#said.get(key);
-      if (said !== undefined) this.#world.publish(...said);
+    for (const name of this.#unsent) {
+      const said = this.#said.get(name);
+      if (said === undefined || this.#lacksEntry(...said)) continue;
+      this.#unsent.delete(name);
+      if (said[0] === BUCKETS.deviceInfo && this.#rewindWatch !== undefined) this.#rewindWatch.publish(this.#info);
+      else this.#world.publish(...said);
     }
-    this.#unsent.clear();
+  }
+
+  /** Whether this is the status of a deployment whose entry the restarted agent cannot read. */
+  #lacksEntry(bucket: BucketName, key: string, value: Uint8Array | null): boolean {
+    if (!this.#hasForgottenEntries || bucket !== BUCKETS.deploymentStatus || value === null) return false;
+    return this.refusesServer || !this.#world.inbox(BUCKETS.desiredState, this.id).has(key);
   }
 
   get #now(): string {

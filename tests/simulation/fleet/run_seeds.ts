@@ -1,15 +1,16 @@
 /**
  * Runs seeds of the fleet model in one process. It prints a line for each that fails, and writes its diary to
  * `FOLDER/SEED.txt`. With `--all`, it writes the diaries of the others too. With `--windows`, it tells the stories of
- * change windows. With `--plain`, no seed gets a stack or spare devices.
+ * change windows. With `--plain`, no seed gets a stack, spare devices or a snapshot.
+ * With `--snapshots`, each tells only the story of a server that goes back to a snapshot.
  *
- *     ./dev deno run -A tests/simulation/fleet/run_seeds.ts [--all] [--windows] [--plain] FOLDER 1000-1199 1234 ...
+ *     ./dev deno run -A tests/simulation/fleet/run_seeds.ts [--all] [--windows|--snapshots] [--plain] FOLDER 1000-1199 1234 ...
  *
  * @module
  */
 import { cpuUsage } from "node:process";
 import { report } from "../../../testing/report.ts";
-import { tellStory, variantOf } from "./story.ts";
+import { tellOnlySnapshot, tellStory, variantOf } from "./story.ts";
 import { tellWindowStory } from "./window_story.ts";
 
 function seedsIn(range: string): number[] {
@@ -19,16 +20,19 @@ function seedsIn(range: string): number[] {
 }
 
 function usage(): never {
-  report("Usage: run_seeds.ts [--all] [--windows] [--plain] FOLDER SEED|FIRST-LAST...");
+  report("Usage: run_seeds.ts [--all] [--windows|--snapshots] [--plain] FOLDER SEED|FIRST-LAST...");
   Deno.exit(2);
 }
 
-const [folder, ...ranges] = Deno.args.filter((argument) => !["--all", "--windows", "--plain"].includes(argument));
+const [folder, ...ranges] = Deno.args.filter((argument) =>
+  !["--all", "--windows", "--snapshots", "--plain"].includes(argument)
+);
 if (folder === undefined || ranges.length === 0) usage();
 const seeds = ranges.flatMap(seedsIn);
 await Deno.mkdir(folder, { recursive: true });
-const tell = Deno.args.includes("--windows") ? tellWindowStory : undefined;
-const isPlain = tell !== undefined || Deno.args.includes("--plain");
+const hasWindows = Deno.args.includes("--windows");
+const tell = hasWindows ? tellWindowStory : Deno.args.includes("--snapshots") ? tellOnlySnapshot : undefined;
+const isPlain = hasWindows || Deno.args.includes("--plain");
 let failed = 0;
 for (const seed of seeds) {
   const { diary, failure } = await tellStory(seed, tell, isPlain ? {} : variantOf(seed));

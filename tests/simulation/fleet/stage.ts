@@ -14,6 +14,7 @@ import { judgeLiveness } from "./liveness_referee.ts";
 import type { Machine } from "./machine.ts";
 import { PlacementReferee } from "./placement_referee.ts";
 import { ReportReferee } from "./report_referee.ts";
+import type { RewindReferee } from "./rewind_referee.ts";
 import type { Stack } from "./stack.ts";
 import { namesOf, type Outage, RESTLESS_PERIOD_S, Truth } from "./truth.ts";
 import { type Manifest, type Status, TICK_S, World } from "./world.ts";
@@ -29,6 +30,8 @@ export interface Variant {
   readonly hasSpares?: boolean;
   /** Whether a bad stack that would exit at once runs instead, and never passes its health check. */
   readonly startsSlowly?: boolean;
+  /** Whether the story goes on with a server that goes back to a snapshot. */
+  readonly goesBack?: boolean;
 }
 
 export class Stage {
@@ -47,6 +50,8 @@ export class Stage {
   /** What ends each disturbance, and when. */
   endings: { readonly atMs: number; readonly end: () => unknown }[] = [];
   readonly report = new ReportReferee(this.world, this.truth, this.chronicle);
+  /** Set from the beginning of a story about a snapshot. */
+  rewind: RewindReferee | undefined;
   readonly #placements = DEPLOYMENTS.map((kind) => new PlacementReferee(this.world, this.truth, kind));
   /** For each device, how many outages keep it off the network. */
   readonly #outages = new Map<Machine, number>();
@@ -120,6 +125,12 @@ export class Stage {
     for (const subject of SUBJECTS) this.blame.final.add(subject);
   }
 
+  /** Tells the referees that the server has forgotten everything since then. */
+  excuseRestore(savedAtMs: number): void {
+    this.harm.excuseRestore(savedAtMs);
+    this.blame.excuseRestore();
+  }
+
   /** Judges what `fleetctl status` says now. */
   async judgeStatus(): Promise<Status> {
     const status = await this.world.status();
@@ -166,6 +177,7 @@ export class Stage {
     this.blame.observe();
     const hasHoldBegun = await this.chronicle.update();
     this.harm.judge();
+    this.rewind?.judge();
     this.report.judgeReady();
     for (const placement of this.#placements) {
       for (const machine of world.machines.values()) await placement.judge(machine, world.nowMs());

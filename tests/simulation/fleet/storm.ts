@@ -131,28 +131,19 @@ export class Storm {
   /** Follows the manual: restore, apply the present manifests, and only then let the operators write. */
   async #restore(): Promise<void> {
     const stage = this.#stage;
-    const { blame, harm, operators, truth, world } = stage;
+    const { operators, truth, world } = stage;
     const manifests = await world.manifests();
     world.note("restore");
     stage.operators = 0;
     await world.restore(this.#backup);
-    harm.excuseRestore(this.#backedUpAtMs);
-    blame.excuseRestore();
-    await world.command("apply -f -", manifests);
-    for (const [scope, value] of world.secrets) await world.setSecret(scope, value);
-    // An apply leaves alone what commands have set.
-    for (const { metadata: { name }, spec } of await world.store.list("Device")) {
-      const wanted = manifests.find(({ metadata }) => metadata.name === name)?.spec ?? {};
-      if (spec.hold && !("hold" in wanted)) await world.command(`device unhold ${name}`);
-      if (spec.retired && !("retired" in wanted)) await world.command(`device reinstate ${name}`);
-    }
+    stage.excuseRestore(this.#backedUpAtMs);
+    await world.applyAgain(manifests);
     await truth.readSpecs();
     const endings = stage.endings.splice(0);
     await stage.run(40);
     stage.endings = endings;
     // No operator has heard from those that fell silent meanwhile.
-    harm.excuseRestore(this.#backedUpAtMs);
-    blame.excuseRestore();
+    stage.excuseRestore(this.#backedUpAtMs);
     await stage.replaceOperators(operators);
   }
 }

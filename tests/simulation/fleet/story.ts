@@ -1,7 +1,7 @@
 /**
  * One random life of a fleet. Somebody changes its release, its workloads or its secret, perhaps badly, while all kinds of
  * things happen. Then a bad change is taken back or fixed, and everything must finish. Some seeds tell one of the
- * episodes of `episodes.ts` instead.
+ * episodes of `episodes.ts` instead, and some go on with `snapshot_story.ts`.
  *
  * A seed picks only a few of the circumstances, which keeps its story short.
  *
@@ -15,6 +15,7 @@ import { Dice } from "./dice.ts";
 import { EPISODES } from "./episodes.ts";
 import type { Machine } from "./machine.ts";
 import { isPlainlyBad, noticedWithinS } from "./plain_harm.ts";
+import { tellSnapshotStory } from "./snapshot_story.ts";
 import { MODELS, SITES, Stage, type Variant } from "./stage.ts";
 import { Storm } from "./storm.ts";
 import { GROUP, namesOf, RESTLESS_PERIOD_S } from "./truth.ts";
@@ -55,6 +56,7 @@ export function variantOf(seed: number): Variant {
     stack: hasStack ? stack : undefined,
     hasSpares,
     startsSlowly: hasStack && stack.hasVolume && dice.chance(0.7),
+    goesBack: dice.chance(0.3),
   };
 }
 
@@ -78,6 +80,11 @@ export async function tellStory(
     await stage.world.stopOperators();
     Math.random = random;
   }
+}
+
+/** A short story, in which nothing happens to a new fleet but that its server goes back to a snapshot. */
+export function tellOnlySnapshot(stage: Stage): Promise<void> {
+  return new Story(stage).tellOnlySnapshot();
 }
 
 class Story {
@@ -114,10 +121,17 @@ class Story {
     const morning = await this.#bringAbout(circumstance);
     await this.#admin.chooseCanaries();
     await this.#round();
-    if (morning === undefined) return;
-    await this.#stage.skip(10);
-    morning();
-    await this.#admin.finish();
+    if (morning !== undefined) {
+      await stage.skip(10);
+      morning();
+      await this.#admin.finish();
+    }
+    if (stage.variant.goesBack) await tellSnapshotStory(stage, this.#admin, this.#kinds);
+  }
+
+  async tellOnlySnapshot(): Promise<void> {
+    await this.#setUp(this.#dice.pick(FLEETS), this.#kinds);
+    await tellSnapshotStory(this.#stage, this.#admin, this.#kinds);
   }
 
   /** Half of the fleet or more misses two changes in a drawer, and must catch up when it is unpacked weeks later. */

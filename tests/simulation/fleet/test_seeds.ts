@@ -6,7 +6,7 @@
  */
 import { tellStory, variantOf } from "./story.ts";
 
-/** Declares a test for each seed. A `plain` one gets neither a stack nor spare devices. */
+/** Declares a test for each seed. A `plain` one gets no stack, spare devices or snapshot. */
 export function testSeeds(seeds: readonly number[], { plain = false } = {}): void {
   for (const seed of seeds) {
     const which = plain ? `plain seed ${seed}` : `seed ${seed}`;

@@ -12,6 +12,12 @@ import { deviceSecretKey } from "../../../contracts/containers/secrets.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import type { Finding } from "../../../fleet/status/finding.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import {
+  emptyFollowedBuckets,
+  readSnapshotSigns,
+  releaseFleet,
+  tasksToStop,
+} from "../../../fleetctl/nats/backup/resume.ts";
 import type { BusEntry } from "../../../lib/bus/port.ts";
 import { isFollowed } from "../../../lib/bus/buckets/republish.ts";
 import { STATUS_WRITE_INTERVAL_MS } from "../../../operator/config.ts";
@@ -89,9 +95,13 @@ export class World implements Surroundings, AsyncDisposable {
     this.broker.stream(bucket)?.write(key, value ?? new Uint8Array(), null, value === null);
   }
 
+  stored(bucket: BucketName, key: string): BusEntry | undefined {
+    const entry = this.broker.stream(bucket)?.newest(key);
+    return entry?.deleted === false ? entry : undefined;
+  }
+
   delivered(deviceId: string, version: string): Uint8Array | null {
-    const entry = this.broker.stream(BUCKETS.deviceSecrets)?.newest(deviceSecretKey(deviceId, version));
-    return entry?.deleted === false ? entry.value : null;
+    return this.stored(BUCKETS.deviceSecrets, deviceSecretKey(deviceId, version))?.value ?? null;
   }
 
   /** @param scope Such as `--group edge` */
@@ -151,7 +161,7 @@ export class World implements Surroundings, AsyncDisposable {
 
   /** @param input Its standard input */
   async fleetctl(line: string, input: readonly Manifest[] | string = []) {
-    const access = busFleet(this.#bus, this.store, () => this.nowMs(), this.#bus.space);
+    const access = this.#access();
     const text = typeof input === "string"
       ? input
       : input.map((manifest) => JSON.stringify({ apiVersion: API_VERSION, ...manifest })).join("\n---\n");
@@ -159,6 +169,10 @@ export class World implements Surroundings, AsyncDisposable {
       openFleet: () => Promise.resolve({ ...access, close: () => Promise.resolve() }),
       readInput: () => Promise.resolve(new TextEncoder().encode(text)),
     });
+  }
+
+  #access() {
+    return busFleet(this.#bus, this.store, () => this.nowMs(), this.#bus.space);
   }
 
   /** What `fleetctl status` says. */
@@ -201,10 +215,45 @@ export class World implements Surroundings, AsyncDisposable {
     ));
   }
 
+  /** Brings the resources and secrets up to date after the server has lost changes. */
+  async applyAgain(manifests: readonly Manifest[]): Promise<void> {
+    await this.command("apply -f -", manifests);
+    for (const [scope, value] of this.secrets) await this.setSecret(scope, value);
+    // An apply leaves alone what commands have set.
+    for (const { metadata: { name }, spec } of await this.store.list("Device")) {
+      const wanted = manifests.find(({ metadata }) => metadata.name === name)?.spec ?? {};
+      if (spec.hold && !("hold" in wanted)) await this.command(`device unhold ${name}`);
+      if (spec.retired && !("retired" in wanted)) await this.command(`device reinstate ${name}`);
+    }
+  }
+
   /** What `fleetctl nats backup` saves and a restore brings back: neither heartbeats nor what devices act on. */
   backUp(): Backup {
-    const saved = BUCKET_SPECS.filter(({ name, storage }) => storage === "file" && !isFollowed(name));
+    return new Map([...this.snapshot()].filter(([name]) => !isFollowed(name)));
+  }
+
+  /** What a snapshot of the server's disk holds: everything but the heartbeats. */
+  snapshot(): Backup {
+    const saved = BUCKET_SPECS.filter(({ storage }) => storage === "file");
     return new Map(saved.map(({ name }) => [name, this.broker.stream(name)?.matching(">") ?? []]));
+  }
+
+  /**
+   * The steps of `fleetctl nats resume` after a snapshot. The command itself needs a real server for its hold, so this
+   * stops the operators instead, and leaves the fleet without one.
+   */
+  async resume(): Promise<void> {
+    const [bus, heldSince] = [this.#bus, new Date(this.nowMs()).toISOString()];
+    await this.stopOperators();
+    const { evidence } = await readSnapshotSigns(bus, this.#access());
+    this.note(`resume, with the evidence "${evidence}"`);
+    await emptyFollowedBuckets(bus, bus.space, tasksToStop(await this.store.list("TaskRun"), evidence));
+    for (const name of Object.values(BUCKETS).filter(isFollowed)) {
+      // Emptying a bucket tells no listener.
+      for (const id of this.machines.keys()) this.#inboxes.delete(`${name} ${id}`);
+      for (const entry of this.broker.stream(name)?.matching(">") ?? []) this.#deliver(name, entry);
+    }
+    await releaseFleet(bus, { heldSince, isAfterSnapshot: true, warn: (text) => Promise.reject(new Error(text)) });
   }
 
   /** As when a cluster loses the bucket. Devices stay connected, and do not notice. */
