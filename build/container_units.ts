@@ -11,6 +11,7 @@
 
 /** In `deploy/containers/`, and in `containers/` of a release. `install.sh` and `takeover.sh` know where each one goes. */
 export const CONTAINER_UNIT_FILES = [
+  "allow-ping.sh",
   "configure-podman.sh",
   "filter-hosts.sh",
   "fleet-containers-cleanup.service",

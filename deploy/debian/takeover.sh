@@ -160,6 +160,7 @@ stage() {
   # These act only at a boot and a shutdown, so the trial cannot test them. They come with an updater that has passed.
   cp "$PACKAGE/stop-containers.sh" "$(staged "$LIBRARY/stop-containers.sh")"
   cp "$PACKAGE/$CONTAINERS_STOP" "$(staged "$UNITS/$CONTAINERS_STOP")"
+  cp "$PACKAGE/allow-ping.sh" "$(staged "$LIBRARY/allow-ping.sh")"
   cp "$PACKAGE/user-manager.conf" "$(staged "$UNITS/user@.service.d/harmony-fleet.conf")"
   cp "$PACKAGE/fleet-containers-start.service" "$(staged "$USER_UNITS/fleet-containers-start.service")"
   cp "$PACKAGE/fleet-containers-cleanup.service" "$(staged "$USER_UNITS/fleet-containers-cleanup.service")"
@@ -323,6 +324,8 @@ settle() {
     switch_over && systemctl daemon-reload || return
     rm -f "$TRIAL_GENERATOR"
     ! has_podman || as_agent systemctl --user daemon-reload || :
+    # In this boot, the user's service manager has started with the earlier files.
+    ! has_podman || bounded sh "$LIBRARY/allow-ping.sh" || :
     # The unit may be new, and must be active to act at the next shutdown.
     systemctl start --no-block "$CONTAINERS_STOP" || :
   else

@@ -52,6 +52,7 @@ USER_GENERATOR=/etc/systemd/user-generators/harmony-fleet
 CONTAINERS_STOP=fleet-containers-stop.service
 CONTAINER_UNITS="stop-containers.sh:$LIBRARY/stop-containers.sh
 $CONTAINERS_STOP:$UNITS/$CONTAINERS_STOP
+allow-ping.sh:$LIBRARY/allow-ping.sh
 user-manager.conf:$UNITS/user@.service.d/harmony-fleet.conf
 fleet-containers-start.service:/etc/systemd/user/fleet-containers-start.service
 fleet-containers-cleanup.service:/etc/systemd/user/fleet-containers-cleanup.service

@@ -73,6 +73,9 @@ put_podman() {
     [ "$dry" = yes ] || with_progress 'enabling podman-restart.service' enable_for_podman podman-restart.service ||
       warn "cannot enable podman-restart.service for $ACCOUNT: after a boot, containers wait until the agent is READY"
   fi
+  # The user's service manager does this at its start, which may have been long ago.
+  [ "$dry" = yes ] || FLEET_ROOT=$root sh "$root$LIBRARY/allow-ping.sh" 2>/dev/null ||
+    warn "cannot add $ACCOUNT to net.ipv4.ping_group_range: containers cannot ping other machines"
   # It acts when it is stopped. A user manager starts it, but this user's may have been running before it existed.
   may_start && [ -f "$root$UNITS/$CONTAINERS_STOP" ] && ! is_active "$CONTAINERS_STOP" || return 0
   systemctl start "$CONTAINERS_STOP" || warn "cannot start $CONTAINERS_STOP: the next shutdown may take 90 s"

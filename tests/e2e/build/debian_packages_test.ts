@@ -28,6 +28,7 @@ Deno.test(`--deb makes reproducible packages that own nothing in service${skippe
     assertEquals(sh(folder, listing).split("\n"), [
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/SHA256SUMS",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/VERSION",
+      "-rw-r--r-- ./usr/lib/harmony-fleet-updater/allow-ping.sh",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/configure-podman.sh",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/filter-hosts.sh",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/fleet-agent.service",

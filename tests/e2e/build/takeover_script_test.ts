@@ -35,10 +35,10 @@ esac'`;
 
 const BOOT = `
 rm -f ready run/fleet-updater-takeover/* run/harmony-fleet/*
-for step in try finish; do PATH=$PWD/bin:$PATH SOAK_SECONDS=0 sh takeover.sh $step >>log 2>&1 || :; done
+for step in try finish; do PATH=$PWD/bin:$PATH FLEET_ROOT=$PWD SOAK_SECONDS=0 sh takeover.sh $step >>log 2>&1 || :; done
 readlink usr/local/sbin/fleet-updater | sed 's/.*-v//'
 cat run/harmony-fleet/package-problem 2>/dev/null || :
-find etc run usr/lib/harmony-fleet usr/share -type f | grep -E 'containers|generators|health|hosts|configure|[.]conf$' | sort`;
+find etc run usr/lib/harmony-fleet usr/share -type f | grep -E 'containers|generators|health|hosts|configure|ping|[.]conf$' | sort`;
 
 /**
  * Returns the selected version, any problem, and the files in service for containers. `fault` is a `case` branch over the
@@ -65,12 +65,18 @@ Deno.test(`a sound package takes over${skipped}`, { ignore }, () => {
     "etc/systemd/user/fleet-containers-start.service",
     "etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
     "etc/systemd/user/podman.service.d/harmony-fleet.conf",
+    "usr/lib/harmony-fleet/allow-ping.sh",
     "usr/lib/harmony-fleet/configure-podman.sh",
     "usr/lib/harmony-fleet/filter-hosts.sh",
     "usr/lib/harmony-fleet/health-check.sh",
     "usr/lib/harmony-fleet/stop-containers.sh",
     "usr/share/containers/oci/hooks.d/harmony-fleet.json",
   ]);
+});
+
+Deno.test(`containers may ping as soon as a package has taken over${skipped}`, { ignore }, () => {
+  const range = "proc/sys/net/ipv4/ping_group_range";
+  assertMatch(boot("", `cat ${range}`, `mkdir -p proc/sys/net/ipv4; echo 1 0 >${range}`), /\n999 999$/);
 });
 
 Deno.test(`an updater that the unchanged agent cannot use does not take over${skipped}`, { ignore }, () => {

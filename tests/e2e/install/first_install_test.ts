@@ -46,6 +46,7 @@ for (const shell of await shells()) {
         "/usr/lib/harmony-fleet": "755",
         [AGENT]: "755",
         [UPDATER]: "755",
+        "/usr/lib/harmony-fleet/allow-ping.sh": "644",
         "/usr/lib/harmony-fleet/configure-podman.sh": "644",
         "/usr/lib/harmony-fleet/filter-hosts.sh": "644",
         "/usr/lib/harmony-fleet/health-check.sh": "644",

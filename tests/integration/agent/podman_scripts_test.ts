@@ -156,3 +156,21 @@ Deno.test("only a clash gets a base file, which follows the device's file and re
   await Deno.remove(dirname(base), { recursive: true });
   assertEquals(await baseAfterHook(), UNRELATED);
 });
+
+Deno.test("allow-ping.sh adds the agent's group to the range, and takes no group out of it", async () => {
+  await using folder = await tempFolder();
+  const setting = "/proc/sys/net/ipv4/ping_group_range";
+  await writeFiles(folder.dir, { "/bin/id": '#!/bin/sh\n[ "$1" = -u ] && echo 990 || echo 995\n' });
+  await Deno.chmod(`${folder.dir}/bin/id`, 0o755);
+  const rangeAfter = async (range: string, ...user: string[]) => {
+    await writeFiles(folder.dir, { [setting]: `${range}\n` });
+    const env = { PATH: `${folder.dir}/bin:/usr/bin:/bin`, FLEET_ROOT: folder.dir };
+    await runProgram("sh", [`${SCRIPTS}/allow-ping.sh`, ...user], { env });
+    return (await Deno.readTextFile(folder.dir + setting)).trim();
+  };
+  assertEquals(await rangeAfter("1\t0"), "995 995");
+  assertEquals(await rangeAfter("0\t994", "990"), "0 995");
+  assertEquals(await rangeAfter("996\t2000"), "995 2000");
+  for (const wide of ["0\t2147483647", "995\t995"]) assertEquals(await rangeAfter(wide), wide);
+  assertEquals(await rangeAfter("1\t0", "1000"), "1\t0");
+});
