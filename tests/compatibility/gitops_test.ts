@@ -68,7 +68,7 @@ async function runEarlierOperator(server: ApiServer, { programs }: EarlierReleas
   world.workloads("d1");
   const items = [
     manifest("Device", "d1", { groups: ["edge"] }),
-    manifest("AgentRelease", "stable", release({ name: "stable" }).spec),
+    manifest("AgentRelease", "stable", release({ name: "stable", soakSeconds: 0 }).spec),
     manifest("FleetDeployment", "web", deployment({ name: "web" }).spec),
     manifest("TaskRun", "nobody", runSpec({ allowedGroups: ["empty"] })),
     manifest("TaskSchedule", "weekly", sampleOf("TaskSchedule").spec),

@@ -154,6 +154,7 @@ export class MixedFleet implements AsyncDisposable {
       artifacts: [{ arch: Deno.build.arch, form: "script", url, sha256, maxBytes: sizeBytes }],
       allowedGroups: ["edge"],
       targetSelector: {},
+      soakSeconds: 1,
       ...settings,
     }));
   }

@@ -13,6 +13,7 @@ const RELEASE = JSON.stringify({
     artifacts: [{ arch: "x86_64", form: "script", url: "https://a.example/b", sha256: digest("a"), maxBytes: 1_000 }],
     allowedGroups: ["edge"],
     targetSelector: {},
+    soakSeconds: 0,
   },
 });
 
