@@ -44,7 +44,7 @@ export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({
     optional(integer(1, IN_FLIGHT_MAX)),
   ),
   rollBack: described(
-    "Whether a device rolls back a workload that keeps crashing. By default it does, unless a volume is writable.",
+    "Whether a device rolls back a workload that keeps crashing. By default it does, unless a volume is writable and has no 'file'.",
     optional(flag),
   ),
   waitForOffline,

@@ -132,6 +132,7 @@ function operationOf(volume: string, words: readonly string[], contentOf: (prefi
     case "write":
       return { kind, at, bytes: contentOf(first), owner, mode };
     case "move":
+    case "link":
       return { kind, at, to: locationOf(volume, first) };
     case "make-folder":
     case "chown":

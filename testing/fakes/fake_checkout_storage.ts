@@ -105,6 +105,8 @@ export class FakeVolume {
         return node ? void nodes.set(at, { ...node, owner: operation.owner }) : `${at} is missing`;
       case "move":
         return this.#move(at, operation.to);
+      case "link":
+        return node?.kind === "file" ? this.#create(operation.to, node) : `${at} is not a regular file`;
       case "remove":
         for (const key of [at, ...this.below(at)]) nodes.delete(key);
         return undefined;
@@ -188,6 +190,11 @@ export class FakeCheckoutStorage implements CheckoutStorage {
     }));
     const numbers = volume.below("saved").map((key) => Number(key.split("/")[1]));
     return { found, copied: volume.copied.intersection(found), lastNumber: Math.max(0, ...numbers) };
+  }
+
+  async isSameFile(volume: string, one: Location, other: Location): Promise<boolean> {
+    const { nodes } = this.volume(volume);
+    return nodes.has(one) && nodes.get(one) === nodes.get(other);
   }
 
   /** These images have no folders, so the container's user decides. */

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { MOUNTED_FILE } from "../../agent/podman/checkout/record.ts";
 import { VolumeCheckouts } from "../../agent/podman/checkout/volume_checkouts.ts";
 import { DiskFullError, engineError, pullFailure } from "../../agent/podman/engine_error.ts";
 import type {
@@ -295,6 +296,10 @@ export class FakeEngine implements ContainerEngine, ImageStore {
         throw engineError("E_ENGINE_NO_SECRET", `Cannot create ${spec.name}: ${missing.name}: no such secret`);
       }
       this.#requirePaths(spec, "create");
+      for (const { source } of spec.volumes.filter(({ file }) => file)) {
+        if (this.volumeFiles.volume(source).nodes.has(MOUNTED_FILE)) continue;
+        throw engineError("E_ENGINE_REFUSED", `Cannot create ${spec.name}: ${source}: no such file or directory`);
+      }
       if (this.#lacksRoom) throw new DiskFullError(`Cannot create ${spec.name}: no space left on device`);
       const id = (++this.#ids).toString(16).padStart(64, "0");
       const container: EngineContainer = {

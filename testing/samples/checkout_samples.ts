@@ -24,6 +24,11 @@ export function siteWith(files: Files | undefined, more: Partial<Volume> = {}): 
   return { type: "named", source: SITE, target: "/site", readOnly: false, ...checkout, ...more };
 }
 
+/** A mount of the only file of the volume {@link SITE}, `state`. */
+export function singleFileWith(content: string, more: Partial<Volume> = {}): ReturnType<typeof siteWith> {
+  return siteWith({ state: content }, { target: "/etc/state", file: "/state", ...more });
+}
+
 /** The request of a release that replaces one in service. */
 export function releaseOf(files: Files | undefined, more: Partial<CheckoutRequest> = {}): CheckoutRequest {
   const container = { deploymentId: SHOP_ID, image: "localhost/app:1", user: undefined, mountPoints: [] };

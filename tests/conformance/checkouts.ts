@@ -14,6 +14,7 @@ import {
   releaseOf,
   rollbackTo,
   SHOP_ID,
+  singleFileWith,
   SITE,
   siteWith,
 } from "../../testing/samples/checkout_samples.ts";
@@ -121,6 +122,23 @@ export const CHECKOUT_SUITE: readonly { name: string; run: (world: CheckoutWorld
       .concat({ path: "/uploads", isFolder: true });
     await world.engine.checkouts.apply(releaseOf({ shipped: "1" }, { mountPoints }));
     assertEquals(await world.read("data"), { shipped: "1", "lib/file": "", uploads: EMPTY_FOLDER });
+  },
+}, {
+  name: "a single file belongs to the container's user, and must be a regular file",
+  async run(world) {
+    const apply = (content: string) =>
+      world.engine.checkouts.apply(releaseOf({}, { volume: singleFileWith(content), user: "1000:70" }));
+    await apply("1");
+    assertEquals(await world.access("state"), "1000:70 644");
+    await world.write({ state: "replaced" });
+    await apply("1");
+    assertEquals(await world.read("data"), { state: "replaced" });
+    for (const files of [{ state: undefined, "state/inside": "" }, { state: undefined }, { state: LINK }]) {
+      await world.write(files);
+      await assertRejects(() => apply("1"), Error, "state is not a regular file");
+    }
+    await apply("2");
+    assertEquals([await world.read("data"), await world.read("saved")], [{ state: "2" }, { "2/state": LINK }]);
   },
 }, {
   name: "a second deployment gets a volume only once the first has left it",

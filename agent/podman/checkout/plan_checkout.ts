@@ -24,6 +24,7 @@ import {
   type CheckoutRecord,
   inData,
   inStaging,
+  MOUNTED_FILE,
   ORIGINALS,
   type Release,
   ROOT_OWNER,
@@ -85,6 +86,7 @@ export function planCheckout(record: CheckoutRecord, goal: Goal, observed: Obser
     ...staging(goal.files, steps, owner),
     recording(during),
     ...owned.map((at): Operation => ({ kind: "chown", at, owner })),
+    ...unlinking(goal, steps),
     ...clearing(steps),
     { kind: "sync" },
     ...filling(steps, owner),
@@ -152,6 +154,11 @@ function staging(files: readonly ContainerFile[], steps: readonly Step[], owner:
     return { kind: "write", at: inStaging(target), bytes: bytesOf(file), mode, owner };
   });
   return [{ kind: "remove", at: STAGING }, ...making([STAGING, ORIGINALS], ROOT_OWNER), ...writes];
+}
+
+/** Keeps a container that starts after a power cut from writing to the displaced copy of its single file. */
+function unlinking({ volume: { file } }: Goal, steps: readonly Step[]): Operation[] {
+  return steps.some(({ entry }) => entry.path === file) ? [{ kind: "remove", at: MOUNTED_FILE }] : [];
 }
 
 function clearing(steps: readonly Step[]): Operation[] {

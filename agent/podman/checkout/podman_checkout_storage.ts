@@ -5,6 +5,7 @@
  * @module
  */
 import { existsSync } from "node:fs";
+import { lstat } from "node:fs/promises";
 import { posix } from "node:path";
 import { savedEditsVolume } from "../../../contracts/containers/checkout.ts";
 import { GZIP_FILE_MAX_BYTES } from "../../../contracts/containers/container_settings.ts";
@@ -22,6 +23,7 @@ import type { Room } from "../disk/disk_space.ts";
 import type { WithRoom } from "../disk/reserve_loans.ts";
 import { engineError } from "../engine_error.ts";
 import type { CheckoutRequest } from "../port.ts";
+import { MOUNTED_FILE } from "./record.ts";
 import { EXECUTE_SCRIPT, OWNER_SCRIPT, SURVEY_SCRIPT } from "./scripts.ts";
 import type { CheckoutStorage, Found, Location, Operation, Survey } from "./storage.ts";
 
@@ -96,15 +98,26 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
     return parseSurvey(volume, await this.#readState(volume, areas.state, "answer") ?? "", locations);
   }
 
-  async imageOwner({ image, user, volume: { source, target } }: CheckoutRequest): Promise<string> {
+  async isSameFile(volume: string, one: Location, other: Location): Promise<boolean> {
+    const areas = await this.#areasOf(volume);
+    // The agent may be unable to enter a folder that belongs to a container's user.
+    const inodeAt = (at: Location) =>
+      lstat(this.#parts.machineRoot + pathOf(at, areas), { bigint: true }).then(({ ino }) => ino, () => undefined);
+    const inode = await inodeAt(one);
+    return inode !== undefined && inode === await inodeAt(other);
+  }
+
+  async imageOwner({ image, user, volume: { file, source, target } }: CheckoutRequest): Promise<string> {
     const { api } = this.#parts;
     const what = whatOf(source);
     const areas = await this.#areasOf(source);
+    // A single file goes to the container's user. The image's file at its target often belongs to root.
+    const Dest = file === undefined ? target : wholeVolumeFolder(source);
     const body = {
       name: OWNER_PROBE,
       image: engineReference(image),
       user,
-      volumes: [{ Name: OWNER_PROBE, Dest: target, Options: ["nocopy"] }],
+      volumes: [{ Name: OWNER_PROBE, Dest, Options: ["nocopy"] }],
       entrypoint: ["none"],
       netns: { nsmode: "none" },
       image_volume_mode: "ignore",
@@ -192,6 +205,16 @@ function stateBeside(data: string): string {
   return posix.join(data, "..", STATE_FOLDER);
 }
 
+/** The path of {@link MOUNTED_FILE} on the device, given that of the volume's data. */
+export function mountedFileBeside(data: string): string {
+  return posix.join(stateBeside(data), posix.basename(MOUNTED_FILE));
+}
+
+/** Where a container that mounts one file of a volume has the whole volume. */
+export function wholeVolumeFolder(volume: string): string {
+  return `/.checkouts/${volume}`;
+}
+
 function volumesFolderOf({ data }: Areas): string {
   return posix.join(data, "../..");
 }
@@ -219,6 +242,7 @@ function argumentsOf(operation: Operation, content: string, areas: Areas): strin
     case "write":
       return line(path(operation.at), content, operation.owner, operation.mode);
     case "move":
+    case "link":
       return line(path(operation.at), path(operation.to));
     case "make-folder":
     case "chown":

@@ -178,6 +178,8 @@ export function stampOf(found: Found | undefined): string {
 
 export const STAGING: Location = "state/staged";
 export const ORIGINALS: Location = "state/originals";
+/** The hard link through which containers mount a volume's `file`. `file_mounts.ts` says why. */
+export const MOUNTED_FILE: Location = "state/mounted";
 
 export function inData(path: string): Location {
   return `data${path}`;

@@ -53,7 +53,7 @@ export const OWNER_SCRIPT = scriptOf(`main() { stat -c %u:%g "$1" >"$state/answe
 
 /**
  * Executes operations, each given as `KIND PATH FIRST SECOND THIRD`. A content is given as the prefix of the files that
- * hold its pieces.
+ * hold its pieces. `link` checks the new link too, because a container could replace the file after the first check.
  */
 export const EXECUTE_SCRIPT = scriptOf(`assemble() {
   true >"$2" || return
@@ -61,6 +61,9 @@ export const EXECUTE_SCRIPT = scriptOf(`assemble() {
 }
 require_direct() { is_direct "$1" || { echo "a parent of $1 is a link" >&2; false; }; }
 require_free() { ! has "$1" || { echo "$1 has appeared" >&2; false; }; }
+require_regular() {
+  [ -f "$1" ] && [ ! -L "$1" ] || { echo "$2 is not a regular file; put one there, or change the shipped file" >&2; false; }
+}
 execute() {
   case $1 in
     record) assemble "$3" "$2.new" && sync -f "$state" && mv -T "$2.new" "$2" && sync "$state" ;;
@@ -71,6 +74,8 @@ execute() {
     } ;;
     make-file) has "$2" || { require_direct "$2" && touch "$2"; } ;;
     move) require_direct "$2" && require_direct "$3" && require_free "$3" && mv -T "$2" "$3" ;;
+    link) require_regular "$2" "$2" && rm -f "$3.new" && ln -PT "$2" "$3.new" && require_regular "$3.new" "$2" &&
+      { [ "$3.new" -ef "$3" ] && rm "$3.new" || mv -T "$3.new" "$3"; } ;;
     chown) require_direct "$2" && chown -h "$3" "$2" ;;
     remove) ! is_direct "$2" || rm -rf "$2" ;;
     remove-if-empty) ! is_direct "$2" || rmdir "$2" 2>&- || : ;;

@@ -6,7 +6,8 @@
  *
  * - `data` is what the containers mount.
  * - `saved` holds the displaced edits. It is a volume too, so that containers can read it.
- * - `state` holds the record, staged files and displaced originals. No container sees it.
+ * - `state` holds the record, staged files, displaced originals, and the link to a file that is mounted by itself. No
+ *   container sees this folder.
  *
  * @module
  */
@@ -55,6 +56,8 @@ export type Operation =
   | { readonly kind: "make-file"; readonly at: Location }
   /** Renames a file or folder. Fails if something is at the destination. */
   | { readonly kind: "move"; readonly at: Location; readonly to: Location }
+  /** Makes `to` a hard link to a file, whatever it was before. Fails unless the file is a regular one. */
+  | { readonly kind: "link"; readonly at: Location; readonly to: Location }
   | { readonly kind: "chown"; readonly at: Location; readonly owner: string }
   /** Deletes whatever is there, if anything. */
   | { readonly kind: "remove"; readonly at: Location }
@@ -71,6 +74,8 @@ export interface CheckoutStorage {
   isHeldBy(volume: string, deploymentId: string): Promise<boolean>;
   /** Looks at some locations. Creates the volume and its areas first, if they are missing. */
   survey(volume: string, locations: readonly Location[]): Promise<Survey>;
+  /** Whether two locations are hard links to one file. Cheap, and false if in doubt. */
+  isSameFile(volume: string, one: Location, other: Location): Promise<boolean>;
   /** The owner that an empty volume would get from the container's image and user. */
   imageOwner(request: CheckoutRequest): Promise<string>;
   /** Executes the operations in order, and stops at the first that fails. */

@@ -20,6 +20,7 @@ import {
   firstRecord,
   idOf,
   inData,
+  MOUNTED_FILE,
   NO_CHECKOUT,
   parseRecord,
   ROOT_OWNER,
@@ -49,8 +50,13 @@ export class VolumeCheckouts implements Checkouts {
     const goal = goalOf(request);
     await this.#mutex.runExclusive(async () => {
       const record = await this.#readFor(request);
-      if (!isReached(record, goal)) {
-        await this.#storage.withRoom(() => this.#reach(goal), { isReturn: goesBack(record, goal) });
+      const withRoom = (work: () => Promise<void>) =>
+        this.#storage.withRoom(work, { isReturn: goesBack(record, goal) });
+      if (!isReached(record, goal)) await withRoom(() => this.#reach(goal));
+      const { file, source } = request.volume;
+      if (file !== undefined && !await this.#storage.isSameFile(source, inData(file), MOUNTED_FILE)) {
+        const link: Operation = { kind: "link", at: inData(file), to: MOUNTED_FILE };
+        await withRoom(() => this.#storage.execute(source, [link, { kind: "sync" }]));
       }
       await this.#makeMountPoints(request);
     });

@@ -96,7 +96,9 @@ export function applyChange(change: ChangePlan, options: ChangeOptions): Promise
  * boot.
  */
 export async function rehearse(slot: SlotPlan, options: ApplyOptions): Promise<void> {
-  const wanted = slot.wanted && { ...slot.wanted, restartPolicy: "no" as const };
+  // A rehearsal checks nothing out, and Podman refuses to bind a file that does not exist yet.
+  const volumes = slot.wanted?.volumes?.filter(({ file }) => file === undefined) ?? [];
+  const wanted = slot.wanted && { ...slot.wanted, volumes, restartPolicy: "no" as const };
   const rehearsal = { ...slot, owner: rehearsalOf(slot.owner), ...wanted && { wanted } };
   const id = await createContainer(rehearsal, successorName(slot.owner), options);
   await callEngine("remove", () => options.engine.remove(id));

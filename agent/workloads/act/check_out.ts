@@ -37,9 +37,10 @@ export function checkoutRequests(slot: SlotPlan): CheckoutRequest[] {
 /** The container's mounts that lie directly in a folder's mount, with their paths from that folder. */
 function mountsInside(folder: string, content: ContainerContent): CheckoutRequest["mountPoints"] {
   const { secrets = [], tmpfs = [], volumes } = content;
-  const folders = [...volumes, ...tmpfs].map(({ target }) => posix.resolve(target));
+  const folders = [...volumes.filter(({ file }) => !file), ...tmpfs].map(({ target }) => posix.resolve(target));
   const secretFiles = secrets.filter(({ env }) => env === "").map((one) => one.target ?? defaultSecretTarget(one.name));
-  const files = [...filesOf(content).map(({ target }) => target), ...secretFiles];
+  const singleFiles = [...filesOf(content), ...volumes.filter(({ file }) => file)];
+  const files = [...singleFiles.map(({ target }) => posix.resolve(target)), ...secretFiles];
   return [...folders, ...files]
     .filter((target) => parentsOf(target).find((parent) => folders.includes(parent)) === folder)
     .map((target) => ({ path: target.slice(folder.length), isFolder: folders.includes(target) }));

@@ -14,7 +14,7 @@ import {
   withOld,
 } from "../../../testing/agent/workload_stories.ts";
 import type { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
-import { type Files, SITE, siteWith } from "../../../testing/samples/checkout_samples.ts";
+import { type Files, LINK, singleFileWith, SITE, siteWith } from "../../../testing/samples/checkout_samples.ts";
 import { entryOf, ownerOf } from "../../../testing/samples/workload_samples.ts";
 import { checkoutRequests } from "./check_out.ts";
 
@@ -50,6 +50,36 @@ storyTest(
   },
   OLD,
 );
+
+const withSingleFile = (
+  tag: string,
+  content: string,
+) => [app("app", tag, undefined, { volumes: [singleFileWith(content)] })];
+
+storyTest(
+  "a single file keeps its edit until a release changes it, and a failed release gives it back",
+  async (world) => {
+    await deploy(world, withSingleFile("1", "1"));
+    siteOf(world).write({ state: "edit" });
+    await deploy(world, withSingleFile("2", "1"));
+    assertEquals(siteOf(world).read(), { state: "edit" });
+    world.engine.broken.set("web-1.app_next", "no such file or directory");
+    desire(world, withSingleFile("2", "2"));
+    await until(world, "failed");
+    assertEquals([runs(world), siteOf(world).read()], [["app 2"], { state: "edit" }]);
+    world.engine.broken.clear();
+    await deploy(world, withSingleFile("2", "3"));
+    assertEquals([siteOf(world).read(), savedOf(world)?.length], [{ state: "3" }, 1]);
+  },
+  [app("app", "1", undefined, { restartPolicy: "on-failure" })],
+);
+
+storyTest("a link in the place of a single file fails the next release, which says why", async (world) => {
+  siteOf(world).write({ state: LINK });
+  desire(world, withSingleFile("2", "1"));
+  await until(world, "failed");
+  assertStringIncludes(JSON.stringify(view(world)), "state is not a regular file");
+}, withSingleFile("1", "1"));
 
 storyTest("no container runs while its files change", async (world) => {
   const running = new Set<string>();
@@ -173,7 +203,11 @@ for (const fails of [false, true]) {
 
 Deno.test("checkoutRequests() asks for the mount points that lie directly in a read-only checkout", () => {
   const wanted = app("proxy", "1", undefined, {
-    volumes: [siteWith({}, { target: "/site/", readOnly: true }), { type: "bind", source: "/a", target: "/site/up" }],
+    volumes: [
+      siteWith({}, { target: "/site/", readOnly: true }),
+      { type: "bind", source: "/a", target: "/site/up" },
+      singleFileWith("", { source: "single", target: "/site/state" }),
+    ],
     files: ["/site/conf/own", "/site/up/inner", "/elsewhere"].map((target) => ({ target, content: "" })),
     secrets: [{ name: "key", target: "/site/key" }],
   });
@@ -187,6 +221,7 @@ Deno.test("checkoutRequests() asks for the mount points that lie directly in a r
   assertEquals(checkoutRequests(slot).map(({ mountPoints }) => mountPoints), [[
     { path: "/up", isFolder: true },
     { path: "/conf/own", isFolder: false },
+    { path: "/state", isFolder: false },
     { path: "/key", isFolder: false },
-  ]]);
+  ], []]);
 });

@@ -1018,8 +1018,8 @@ spec:
                   minimum: 1
                   maximum: 4000
                 rollBack:
-                  description: Whether a device rolls back a workload that keeps crashing. By default it does, unless a volume is
-                    writable.
+                  description: Whether a device rolls back a workload that keeps crashing. By default it does, unless a volume is writable
+                    and has no 'file'.
                   type: boolean
                 waitForOffline:
                   description: If false, fleetctl, Helm, Flux and Argo CD do not wait for targets that are offline or on hold. By default

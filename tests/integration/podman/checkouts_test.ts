@@ -8,7 +8,15 @@ import { GZIP_FILE_MAX_BYTES } from "../../../contracts/containers/container_set
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { gzipText } from "../../../lib/packed_files.ts";
 import { runProgram } from "../../../testing/run_program.ts";
-import { type Files, LINK, releaseOf, rollbackTo, SITE, siteWith } from "../../../testing/samples/checkout_samples.ts";
+import {
+  type Files,
+  LINK,
+  releaseOf,
+  rollbackTo,
+  singleFileWith,
+  SITE,
+  siteWith,
+} from "../../../testing/samples/checkout_samples.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 import { CHECKOUT_SUITE, type CheckoutWorld } from "../../conformance/checkouts.ts";
 import { filesIn } from "./files_in.ts";
@@ -78,6 +86,40 @@ Deno.test({
       const content = containerContent({ name: "a", image: service.image, command: ["/bin/true"], volumes: [hiding] });
       const id = await world.engine.create({ ...content, name: "a" });
       await assertRejects(() => world.engine.start(id), Error, "/bin/true");
+    });
+
+    await step("a single file keeps its writes and its mode until a release changes it", async (world) => {
+      const { engine } = world;
+      const user = "1000:70";
+      let id: string | undefined;
+      const release = async (content: string) => {
+        if (id !== undefined) {
+          await engine.stop(id, true);
+          await service.podman("volume", "prune", "--force");
+          await engine.remove(id);
+        }
+        const volume = singleFileWith(content);
+        await engine.checkouts.apply(releaseOf({}, { volume, user }));
+        return id = await start(world, "app", { volumes: [volume], user, readOnlyRoot: true });
+      };
+      assertEquals(await shell(await release("1"), "echo edit >/etc/state && busybox chmod 640 /etc/state"), "");
+      assertEquals(await shell(await release("1"), "cat /etc/state"), "edit");
+      assertEquals([await world.read("data"), await world.access("state")], [{ state: "edit\n" }, "1000:70 640"]);
+      assertEquals(await shell(await release("2"), "cat /.saved-edits/site/2/state /etc/state"), "edit 2");
+      assertEquals(await shell(await release("1"), "cat /etc/state"), "edit");
+    });
+
+    await step("Podman's own start does not follow a link in the place of a single file", async (world) => {
+      const volume = singleFileWith("shipped");
+      await world.engine.checkouts.apply(releaseOf({}, { volume }));
+      const id = await start(world, "app", { volumes: [volume] });
+      await world.engine.stop(id, true);
+      const outside = `${service.directory}/outside`;
+      await Deno.writeTextFile(outside, "outside");
+      await runProgram("ln", ["-sf", outside, `${service.directory}/root/volumes/${SITE}/_data/state`]);
+      await assertRejects(() => world.engine.checkouts.apply(releaseOf({}, { volume })), Error, "not a regular file");
+      await service.podman("start", id);
+      assertEquals(await shell(id, "cat /etc/state"), "shipped");
     });
 
     await step("an empty shipped file outlasts a kept container that had a file mounted there", async (world) => {
