@@ -83,8 +83,7 @@ spec:
   aliases: ["deploy", "fdeploy"],
   summary: "a set of containers, and the devices that should run them",
   emptyHint: "see 'fleetctl apply --help' for an example",
-  deleteHint:
-    "devices remove a deleted deployment's containers as soon as they are online; named volumes are kept, others for 30 days",
+  deleteHint: "devices remove a deleted deployment's containers as soon as they are online; volumes are kept",
 
   columns: (nowMs) => [
     NAME_COLUMN,

@@ -208,10 +208,8 @@ async function answer(
   if (kind === "events") return lastExitEvent(engine, searchParams.get("filters"));
   if (kind === "secrets") return await secret(engine, name, request);
   if (kind === "networks") return await network(engine, name, action, request);
-  if (kind === "volumes" && request.method === "DELETE") {
-    if (!engine.volumes.has(name)) return new Response(null, { status: 404 });
-    return new Response(null, { status: await engine.removeVolume(name) ? 204 : 409 });
-  }
+  // The agent deletes only the volumes of its temporary containers, which the engine does not hold.
+  if (kind === "volumes" && request.method === "DELETE") return new Response(null, { status: 404 });
   if (kind === "volumes") {
     return Response.json([...engine.volumes].map(([Name, type]) => ({ Name, Anonymous: type === "anonymous" })));
   }

@@ -443,10 +443,6 @@ export class FakeEngine implements ContainerEngine, ImageStore {
     if (setsOwner) await this.#call(`restore owners ${made?.container.name}`);
   }
 
-  removeVolume(name: string): Promise<boolean> {
-    return this.#change(`remove volume ${name}`, () => this.#removeUnused(name));
-  }
-
   #removeUnused(volume: string): boolean {
     const hasIt = ({ spec, volumes = [] }: Made) =>
       volumes.some(({ name }) => name === volume) || spec.volumes.some(({ source }) => source === volume);

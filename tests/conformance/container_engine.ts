@@ -308,18 +308,15 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "a volume outlives its container, and can be removed only once no container has it",
+    name: "a volume outlives its container",
     async run(world) {
       const { engine, remoteImage } = world;
       await engine.imageStore.pull(remoteImage, AbortSignal.timeout(60_000));
       const volumes = [{ type: "named", source: "kept", target: "/kept", readOnly: false }] as const;
       const id = await engine.create(spec(world, "user", { image: remoteImage, volumes }));
       const [{ name } = { name: "" }] = (await engine.inspect(id)).volumes;
-      assertEquals(await engine.removeVolume(name), false);
       await engine.remove(id);
       assertEquals((await world.volumes()).sort(), [name, "kept"].sort());
-      for (const isPresent of [true, false]) assertEquals(await engine.removeVolume(name), isPresent);
-      assertEquals(await world.volumes(), ["kept"]);
     },
   },
   {

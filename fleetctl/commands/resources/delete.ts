@@ -27,7 +27,7 @@ const HELP = `
 Examples:
   fleetctl delete release agent --dry-run      show how many devices would change
   fleetctl delete release agent                its devices move to the next release by priority, if any
-  fleetctl delete deployment web               devices remove its containers; volumes stay for 30 days or more
+  fleetctl delete deployment web               devices remove its containers; their volumes stay
   fleetctl delete task upgrade-lab             devices that have not accepted the task no longer get it
   fleetctl delete device device-1              the device removes its containers, and reappears without groups
 
