@@ -1,5 +1,5 @@
 #!/bin/bash
-# Copies Docker's volumes and folders into the agent's Podman volumes. See docs/guides/move-from-compose.md.
+# Copies Docker's volumes, folders and single files into the agent's Podman volumes. See docs/guides/move-from-compose.md.
 #
 # A copy grows beside the volume's data folder, and replaces that empty folder in one rename. So a volume is either
 # empty or complete, whenever the script is killed or the power fails. The script keeps these files beside the data:
@@ -23,7 +23,7 @@ EXIT_USAGE=64
 SPARE_MIB=100
 SPARE_INODES=1000
 
-# One element for each argument: the source as typed, its volume, its folder, and the fingerprint of that folder.
+# One element for each argument: the source as typed, its volume, its folder or file, and its fingerprint.
 sources=() volumes=() folders=() fingerprints=()
 # The indexes of the sources that are still to be copied.
 pending=()
@@ -43,7 +43,7 @@ deployment reaches the device.
 SOURCE is one of these:
   NAME              a Docker volume, as `docker volume ls` shows it
   CONTAINER:/PATH   what a Docker container mounts there: an anonymous volume
-  ./FOLDER, /FOLDER a folder
+  ./PATH, /PATH     a folder, or a file that is mounted by itself
 
 VOLUME is the `source` of a volume in the deployment's manifest.
 
@@ -209,8 +209,8 @@ fingerprint() { find "$1" -printf '%p %y %s %T@ %C@\0' | sort --zero-terminated 
 check_source() {
   local source=${sources[$1]} folder
   folder=$(folder_of_source "$source")
-  [ -e "$folder" ] || die "cannot copy $source: there is no such folder"
-  [ -d "$folder" ] || die "cannot copy $source: it is not a folder"
+  [ -e "$folder" ] || die "cannot copy $source: there is no such folder or file"
+  [[ -d $folder || -f $folder && ! -L $folder ]] || die "cannot copy $source: it is not a folder or a regular file"
   folder=$(realpath -- "$folder")
   if is_within "$(realpath -- "$storage")" "$folder"; then die "cannot copy $source: it contains the agent's volumes"; fi
   check_containers "$source" "$folder"
@@ -254,7 +254,7 @@ has_copy() {
   local place=$storage/${volumes[$1]}
   grep -qsxF -- "${fingerprints[$1]}" "$place/fleet-copied-from" || return 1
   # Somebody may have emptied the volume in order to copy again.
-  ! is_empty "$place/_data" || is_empty "${folders[$1]}"
+  ! is_empty "$place/_data" || { [ -d "${folders[$1]}" ] && is_empty "${folders[$1]}"; }
 }
 
 check_volume() {
@@ -302,25 +302,30 @@ create_volume() {
   in_storage chown 0:0 -- "$storage/$1"
 }
 
+# copy_files FOLDER MEMBER DESTINATION
 copy_files() {
   local keep=(--numeric-owner --acls --xattrs '--xattrs-include=user.*' --xattrs-include=security.capability)
   # The ignored files are sockets, which mean nothing without their process.
-  (cd -- "$1" && tar --create --file - --sparse --atime-preserve=system --warning=no-file-ignored "${keep[@]}" .) |
-    in_storage tar --extract --file - --same-owner --same-permissions --warning=no-timestamp "${keep[@]}" --directory "$2"
+  (cd -- "$1" && tar --create --file - --sparse --atime-preserve=system --warning=no-file-ignored "${keep[@]}" \
+    --no-unquote "$2") |
+    in_storage tar --extract --file - --same-owner --same-permissions --warning=no-timestamp "${keep[@]}" --directory "$3"
 }
 
 copy() {
-  local source=${sources[$1]} volume=${volumes[$1]} folder=${folders[$1]}
+  local source=${sources[$1]} volume=${volumes[$1]} path=${folders[$1]}
   local place=$storage/$volume
-  local work=$place/fleet-copying
+  local work=$place/fleet-copying folder=$path member=.
+  [ -d "$path" ] || folder=${path%/*}/ member=./${path##*/}
   echo "Copying $source to $volume"
-  create_volume "$volume" "$folder"
+  create_volume "$volume" "$path"
   unfinished=$place
   in_storage mkdir -p -- "$work/data"
-  copy_files "$folder" "$work/data" || die "cannot copy $source: tar failed; $volume stays empty"
-  [ "$(fingerprint "$folder")" = "${fingerprints[$1]}" ] ||
+  copy_files "$folder" "$member" "$work/data" || die "cannot copy $source: tar failed; $volume stays empty"
+  # The agent gives a later version of a file to the owner of the volume.
+  [ -d "$path" ] || in_storage chown --reference="$work/data/$member" -- "$work/data"
+  [ "$(fingerprint "$path")" = "${fingerprints[$1]}" ] ||
     die "cannot copy $source: it changed during the copy; stop what writes to it, and run this again"
-  (cd -- "$folder" && find . ! -type d -print0) | in_storage tee -- "$work/fleet-copied" >/dev/null
+  (cd -- "$folder" && find "$member" ! -type d -print0) | in_storage tee -- "$work/fleet-copied" >/dev/null
   in_storage tee -- "$work/fleet-copied-from" <<<"${fingerprints[$1]}" >/dev/null
   sync --file-system -- "$place"
   in_storage mv --no-target-directory -- "$work/data" "$place/_data"

@@ -40,6 +40,17 @@ Deno.test("the agent's record lists every copied path that is no folder", async 
   assertEquals(record.split(/(?<=\0)/).sort(), paths.map((path) => `./${path}\0`));
 });
 
+Deno.test("a single file arrives alone in its volume, and is recorded", async () => {
+  await using device = await DockerDevice.create();
+  const argument = "./data/flows.json=shop_data";
+  assertStringIncludes((await device.copy(argument)).out, "Copying");
+  assertEquals(device.names(COPY), ["flows.json"]);
+  const describe = (folder: string) => device.sh(`cd ${folder}; stat -c '%a %u:%g %Y' flows.json; cat flows.json`);
+  assertEquals(await describe(COPY), await describe("data"));
+  assertEquals(await Deno.readTextFile(`${device.dir}/volumes/shop_data/fleet-copied`), "./flows.json\0");
+  assertStringIncludes((await device.copy(argument)).out, "already copied");
+});
+
 Deno.test("a Podman that has never had a volume gets the copy", async () => {
   await using device = await DockerDevice.create();
   await device.sh("rmdir volumes");
@@ -269,8 +280,8 @@ Deno.test("one wrong source stops the copy of all", async () => {
   await device.set("docker-volume-nfs", "local|:/exports/shop|/nowhere");
   await device.set("docker-volume-plugin", "rclone||/nowhere");
   const cases = {
-    "./missing": "there is no such folder",
-    "./data/flows.json": "it is not a folder",
+    "./missing": "there is no such folder or file",
+    "./data/pipe": "it is not a folder or a regular file",
     ".": "it contains the agent's volumes",
     "data": "write ./data for a folder",
     "shop-app-1:/data": "Docker has no container shop-app-1 with a mount at /data",
