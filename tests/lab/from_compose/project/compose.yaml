@@ -17,7 +17,8 @@ services:
     restart: always
     init: true
     depends_on: { db: { condition: service_healthy } }
-    volumes: ["./data:/data"]
+    environment: { TILL_PASSWORD: "${TILL}" }
+    volumes: ["./data:/data", "./note.txt:/etc/shop/note.txt"]
     healthcheck: { test: "wget -qO- http://127.0.0.1:1880/api/version", interval: 5s, start_period: 2m }
   web:
     image: ${REGISTRY}/shop/web:1

@@ -1,7 +1,6 @@
 # A till that keeps each sale in three volumes: PostgreSQL's, Redis's and the checkout of ./app.
 x-harmony-fleet:
   soak: 0s
-  checkout: true
 services:
   db:
     image: ${REGISTRY}/till/db:1
