@@ -7,27 +7,31 @@ import { textOf, type Value } from "./values.ts";
 
 /** Matches a name that ends with a word for a password. The name is in lower case, with `_` between its words. */
 const LAST_WORD_REGEXP = new RegExp(
-  "(?:pass(?:word|wd|phrase|code)|secret|token|(?<!by|com)pass|(?:^|_)(?:db)?(?:pw|psk|salt)|(?:_|db)pwd|basic_?auth|" +
-    String.raw`(?:_|api|app|access|auth|master|private|secret|preshared)key)(?:_?\d+)?$`,
+  "(?:pass(?:word|wd|phrase|code)|secret|token|credentials|(?<!by|com)pass|(?:^|_)(?:pw|psk|salt)|_pwd|" +
+    "(?:db|admin|root|user|rcon)pwd?|basic_?auth|neo4j_auth|erlang_cookie|app_keys|key_data|" +
+    String.raw`(?:_|api|app|access|auth|master|private|secret|preshared|encryption|signing)key)(?:_?\d+)?$`,
 );
 /** Matches a name such as `password_admin` or `secret_key_base`, unless it also matches {@link SETTING_REGEXP}. */
-const EARLIER_WORD_REGEXP = /(?:^|_)(?:passwords?|passwd|secret|token|api_?keys?|private_key)(?:_|$)/;
+const EARLIER_WORD_REGEXP =
+  /(?:^|_)(?:passwords?|passwd|pass_(?:root|admin|user)|secret|token|api_?keys?|private_key)(?:_|$)/;
 /** Matches a name that says something about a password, such as `password_file` or `token_ttl`. */
 const SETTING_REGEXP = new RegExp(
-  String.raw`_(?:file|path|dir|folder|url|uri|endpoint|host|port|name|id|arn|type|mode|method|header|prefix|` +
-    String
-      .raw`provider|source|backend|stor\w+|driver|alg\w*|policy|encryption|scheme|format|command|cmd|issuer|audience|` +
-    String.raw`(?:en|dis)abled?|required?|reset|login|auth\w*|min|max|length|size|limit|ttl|timeout|expir\w*|life\w*|` +
-    String.raw`valid\w*|duration|rounds|user\w*)(?:_|$)`,
+  "_(?:file|path|dir|folder|url|uri|endpoint|host|port|name|username|id|arn|type|mode|method|header|prefix|provider|" +
+    "source|backend|manager|driver|hasher|policy|encryption|scheme|format|command|cmd|issuer|audience|required?|" +
+    "(?:en|dis)abled?|reset|login|min|max|length|size|limit|complexity|strength|rounds|ttl|timeout|duration|" +
+    String.raw`interval|seconds|minutes|hours|days|(?:stor|alg|auth|expir|life|valid)\w*)(?:_|$)`,
 );
 const NO_PASSWORD_REGEXP =
-  /(?:pub(?:lic|lishable)?|site|sort|primary|partition|routing|cache)_key$|(?:proxy|cgi)_pass$/;
+  /(?:pub(?:lic|lishable)?|site|sort|primary|partition|routing|cache)_key$|(?:proxy|cgi)_pass$|max_token$/;
 const SWITCH_REGEXP = /^(?:true|false|yes|no|on|off|none|null|0|1|)$/i;
+/** Matches a version, as `package.json` gives one for `registry-auth-token`, or an IP address. */
+const VERSION_REGEXP = /^[~^]?\d+(?:\.\d+){2,3}$/;
 /** Matches a path. A first slash is not enough, because a key in base64 can begin with one. */
 const PATH_REGEXP =
-  /^(?:(?:\.\.?|~|\/(?:run|etc|var|opt|srv|home|app|data|config|certs?|ssl|secrets?))\/[\w./-]*|\/[\w./-]+\.[a-z]{2,4}|[\w./-]+\.(?:pem|key))$/;
+  /^(?:(?:\.\.?|~|\/(?:run|etc|var|opt|srv|mnt|usr|home|app|data|config|certs?|ssl|tls|keys|secrets?))\/[\w./-]*|\/[\w./-]+\.[a-z]{2,4}|[\w./-]+\.(?:pem|key|json))$/;
 /** Matches what a shell or a template replaces later, such as `$PASSWORD`, `{{ password }}` or `!secret`. */
-const PLACEHOLDER_REGEXP = /^(?:\$[A-Za-z_({]|[{<%`]|!(?:secret|env)|os\.environ)/;
+const PLACEHOLDER_REGEXP =
+  /^(?:[$%][({]|\$[A-Za-z_]\w*(?![\w!#%*+=?@^~])|%(?:[A-Za-z_][\w.():]*%|[sv]\b)(?!\w)|[{<`]|!(?:secret|env)|os\.environ)/;
 
 /** Matches a value, with or without quotes. Only its start is matched, or a long line would take quadratic time. */
 const WORD = String.raw`(?:"(?<password>[^"\n]{1,128})|'(?<single>[^'\n]{1,128})|(?<bare>[^\s"'=>][^\s"']{0,127}))`;
@@ -37,13 +41,19 @@ const PATTERNS = [
   String.raw`PRIVATE KEY(?: BLOCK)?-----(?<password>(?:\\[rn]|[^])[^-]*)`,
   String.raw`(?:OpenVPN Static key V1-----|PuTTY-User-Key-File-|AGE-SECRET-KEY-|NKEY SEED-----)(?<password>[^-]+)`,
   String.raw`://[^\s/:@]{0,256}:(?!\d+[/,;?])(?<password>[^\s@"]{1,256})@`,
+  // A token in place of a URL's user, and the webhooks whose address is their password.
+  String.raw`https://(?<password>[\w-]{20,256})@`,
+  String.raw`(?:hooks\.slack\.com/services|discord(?:app)?\.com/api/webhooks)/(?<password>[\w/-]{20,256})`,
   String.raw`\w:(?<password>[^\s:@]{1,256})@tcp\(`,
   // The lookahead lets a match begin inside the previous value, as in `Server=db;Password=x`.
   String.raw`(?<![A-Za-z\d][\w.-]{0,2})${NAME}(?=["']?\]?[ \t]*(?:=>?|:(?=[ \t"']))[ \t]*${WORD})`,
   String.raw`(?:^|\s)--?${NAME}[ \t]+(?!-)(?=${WORD})`,
+  String.raw`\bdefine\( ?["']${NAME}["'], ?${WORD}`,
+  // Zigbee2MQTT writes its key as a list of bytes.
+  String.raw`\bnetwork_key:(?<password>(?:\s+- \d+){16})`,
   String.raw`<${NAME}>(?<password>[^\s<]+)</`,
   String.raw`(?:\b(?:requirepass|masterauth|Bearer|Authorization: Basic|IDENTIFIED BY)[ \t]+|"auth": ?)${WORD}`,
-  String.raw`(?:^[ \t]*password[ \t]+(?=\S+$)|\bPASSWORD (?='))${WORD}`,
+  String.raw`(?:^[ \t]*password[ \t]+(?=\S+$)|\blogin \S+ password |\bPASSWORD (?='))${WORD}`,
   String.raw`\b(?:(?:mysql|mariadb)[\w-]* [^\n]{0,200}?(?<= )-p|(?:redis|valkey)-cli [^\n]{0,200}?(?<= )-a +)${WORD}`,
   String.raw`\b(?:(?:mosquitto_[ps]ub|sqlcmd) [^\n]{0,200}?(?<= )-P|mongo(?:sh)? [^\n]{0,200}?(?<= )-p) +${WORD}`,
   String.raw`\bcurl [^\n]{0,200}?(?<= )(?:-u|--user) +["']?[^\s:]{0,256}:(?<password>[^\s"']+)`,
@@ -54,7 +64,7 @@ const PATTERNS = [
 /** Matches the name of a file that holds nothing but a key, which may be binary. */
 const KEY_FILE_REGEXP = /\.(?:p12|pfx|jks|keystore|keytab|kdbx)$|^\.pgpass$/i;
 /** Matches the name of a program's source. There, a value without quotes is an expression. */
-const SOURCE_FILE_REGEXP = /\.(?:[cm]?[jt]sx?|map|py|rb|php|lua|go|java|html?|css)$/i;
+const SOURCE_FILE_REGEXP = /\.(?:[cm]?[jt]sx?|map|py|rb|php|lua|go|rs|cs|java|html?|css)$/i;
 
 interface Match {
   readonly start: number;
@@ -71,7 +81,7 @@ function isPasswordName(name: string): boolean {
 }
 
 function canBePassword(text: string): boolean {
-  return !SWITCH_REGEXP.test(text) && !PATH_REGEXP.test(text);
+  return ![SWITCH_REGEXP, VERSION_REGEXP, PATH_REGEXP].some((pattern) => pattern.test(text));
 }
 
 /** Finds the passwords in a text by what surrounds them. Lines that are comments are skipped. */

@@ -10,16 +10,28 @@ function passwordsIn(text: string, name = ""): string[] {
 
 Deno.test("a variable's name tells a password from a setting about one", () => {
   const passwords = "DB_PASSWORD PGPASSWORD DBPASS DB_PW MYSQL_PWD JWT_SECRET SECRET_KEY_BASE PASSWORD_ADMIN APP_KEY " +
-    "API_KEY_2 GITHUB_TOKEN WIFI_PSK apiKey spring.datasource.password GF_SECURITY_ADMIN_PASSWORD PRIVATEKEY";
+    "API_KEY_2 GITHUB_TOKEN WIFI_PSK apiKey spring.datasource.password GF_SECURITY_ADMIN_PASSWORD PRIVATEKEY " +
+    "NEO4J_AUTH DB_PASS_ROOT DB_PASSWORD_USER APP_KEYS SMTP_CREDENTIALS ENCRYPTIONKEY ADMINPW client-key-data";
   const settings = "PWD KEY DB_USER PASSWORD_FILE PASSWORD_MIN_LENGTH TOKEN_TTL TOKEN_URL SECRET_NAME PUBLIC_KEY " +
-    "PROXY_PASS CACHE_BYPASS KEYCLOAK_ADMIN MAX_TOKENS KEYBOARD SECRET_KEY_ID";
+    "PROXY_PASS CACHE_BYPASS KEYCLOAK_ADMIN MAX_TOKENS KEYBOARD SECRET_KEY_ID SMTP_AUTH PASS_HOST_HEADER " +
+    "ACCESS_TOKEN_MINUTES TOKEN_REFRESH_INTERVAL PASSWORD_HASHER MAX_TOKEN";
   const isPassword = (name: string) => passwordsIn("hunter2", name).length > 0;
   assertEquals(`${passwords} ${settings}`.split(" ").filter(isPassword), passwords.split(" "));
 });
 
 Deno.test("a switch or a path is no password, but digits and base64 with slashes are", () => {
   const passwords = ["1234", "/Xk3/9fQa+z/Ab", "/Xk3/9fQaz", "$2y$05$abc", "$ecret"];
-  const others = ["", "true", "No", "1", "/run/secrets/db", "./certs/key", "server.key", "/tls/server.pem"];
+  const others = [
+    "",
+    "true",
+    "No",
+    "1",
+    "/run/secrets/db",
+    "./certs/key",
+    "server.key",
+    "/mnt/certs/key",
+    "account.json",
+  ];
   assertEquals([...passwords, ...others].flatMap((text) => passwordsIn(text, "TLS_KEY")), passwords);
 });
 
@@ -45,9 +57,22 @@ Deno.test("the text around a password gives it away", () => {
       "advanced:\n  network_key: hunter2",
       "<password>hunter2</password>",
       "CREATE USER app WITH PASSWORD 'hunter2';",
+      "define('DB_PASSWORD', 'hunter2');",
+      "machine git.example login app password hunter2",
       "connection cloud\npassword hunter2\n",
     ]
   ) assertEquals(passwordsIn(text), ["hunter2"], text);
+});
+
+Deno.test("a password may begin like a placeholder, or be a part of a URL", () => {
+  for (const password of ["%40hunter2", "%C3%A4hunter2", "%hunter2", "$hunter2!x"]) {
+    assertEquals(passwordsIn(`postgres://app:${password}@db`), [password]);
+    assertEquals(passwordsInFile("app.ini", `password = ${password}`), [password]);
+  }
+  const token = "hunter2".repeat(3);
+  for (const url of [`https://${token}@git.example/shop`, `https://hooks.slack.com/services/${token}`]) {
+    assertEquals(passwordsIn(url), [token]);
+  }
 });
 
 Deno.test("a text that only mentions a password has none", () => {
@@ -58,6 +83,7 @@ Deno.test("a text that only mentions a password has none", () => {
       "serve --password-file /run/secrets/db --no-password --port 80",
       'mysqladmin ping -p"$MYSQL_PASSWORD"',
       "serve --password=$(cat /run/secrets/db)",
+      "password = %DB_PASSWORD%\nsecret = %(secret)s\ntoken=%s\napi_key $key;\npassword=$WORD;",
       "# password = hunter2",
       "password: !secret db\ntoken: '{{ token }}'\nsecret:\n  name: db",
       "if password == other",
@@ -74,11 +100,13 @@ Deno.test("a file holds a password by its content or its name, but not as an exp
     "db_password.txt": "hunter2\n",
     "htpasswd": "admin:$apr1$abc$def\n",
     "config.php": "$config['password'] = 'hunter2';",
+    "configuration.yaml": `advanced:\n  network_key:${"\n    - 7".repeat(16)}`,
     "acme.json": `{"Account": {"PrivateKey": "MIIJ"}}`,
   };
   const others = {
     "ca.pem": "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n",
     "app.js": "login({password: form.password}); const token = await next();",
+    "package.json": `{"dependencies": {"registry-auth-token": "^4.2.1"}}`,
     "empty.p12": "",
   };
   const found = Object.entries({ ...holders, ...others }).filter((file) => passwordsInFile(...file).length > 0);
