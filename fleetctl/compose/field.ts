@@ -135,6 +135,14 @@ export class Field {
         for (const key of Object.keys(item.value)) add(key, childLayers(item, key));
         continue;
       }
+      // A value under a plain name is filled in only when it is read, as in a mapping. One that a secret replaces may
+      // then need a variable that is not set.
+      const written = String(item.value);
+      const end = written.search(separator);
+      if (typeof item.value === "string" && end >= 0 && !written.slice(0, end).includes("$")) {
+        add(written.slice(0, end), [{ ...item, value: written.slice(end + 1) }]);
+        continue;
+      }
       const field = new Field(item.path, [item], this.findings);
       const value = field.trace();
       if (value === undefined) continue;

@@ -149,6 +149,13 @@ Deno.test("a password from --env, or from a file outside Git, is refused until a
   }
 });
 
+Deno.test("--secret needs no value for its variable, as in a clone without .env", async () => {
+  for (const entry of ['["TOKEN=${TOKEN:?}"]', '{TOKEN: "${TOKEN:?}"}', "[TOKEN=$TOKEN]", "[TOKEN]"]) {
+    const { containers: [first], err } = await convert(web(`environment: ${entry}`), {}, "--secret TOKEN=door");
+    assertEquals([first?.secrets, err.includes("--env")], [[{ name: "door", env: "TOKEN" }], false], err);
+  }
+});
+
 testWithGit("a waiver keeps a variable of an untracked file in the manifest", async () => {
   const compose = web("environment: [LICENSE_KEY], command: run $LICENSE_KEY");
   const { containers: [first], err } = await convertInGit(compose, { ".env": "LICENSE_KEY=free" }, {
