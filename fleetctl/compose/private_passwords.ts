@@ -36,14 +36,28 @@ export interface ShippedFile {
   readonly path: string;
   /** The file, with its path in the container as the target. */
   readonly file: ContainerFile;
+  /** Whether the file is mounted by itself, for a program to write to. */
+  readonly isWritable: boolean;
+}
+
+interface ShippedPath {
+  readonly field: Field;
+  readonly source: string;
+  readonly target: string;
+  readonly isWritten?: boolean;
 }
 
 /** Lists the files that have been read from the local path `source`, to be mounted at `target`. */
 export function shippedFiles(
-  { field, source, target }: { readonly field: Field; readonly source: string; readonly target: string },
+  { field, isWritten = false, source, target }: ShippedPath,
   files: readonly ContainerFile[],
 ): ShippedFile[] {
-  return files.map((file) => ({ field, file, path: join(source, posix.relative(target, file.target)) }));
+  return files.map((file) => ({
+    field,
+    file,
+    path: join(source, posix.relative(target, file.target)),
+    isWritable: isWritten && file.target === target,
+  }));
 }
 
 export class PrivatePasswords {
@@ -51,7 +65,7 @@ export class PrivatePasswords {
   readonly #waivers: readonly string[];
   readonly #states = new Map<string, Promise<GitState>>();
   /** The private passwords that are recognized by their text, wherever it appears. */
-  readonly #distinct = new Map<string, Origin>();
+  readonly #distinct = new Set<string>();
   readonly #origins = new Set<Origin>();
 
   constructor(root: Field, waivers: readonly string[]) {
@@ -84,7 +98,7 @@ export class PrivatePasswords {
       if (origin.passwords.size === 0 || this.#waivers.includes(origin.name)) continue;
       for (const password of await this.#missingInGit(origin)) {
         this.#origins.add(origin);
-        if (password.length >= DISTINCT_MIN_CHARS) this.#distinct.set(password, origin);
+        if (password.length >= DISTINCT_MIN_CHARS) this.#distinct.add(password);
       }
     }
   }
@@ -127,14 +141,16 @@ export class PrivatePasswords {
 
   /** Refuses the files that hold a private password or key, and notes those whose password is in Git. */
   async refuseInFiles(files: readonly ShippedFile[]): Promise<void> {
-    for (const { field, file, path } of files) {
+    for (const { field, file, isWritable, path } of files) {
       const text = decodeWrittenText(bytesOf(file));
       const recognized = passwordsInFile(basename(path), text);
       const passwords = [...recognized, ...this.#knownIn(text)];
       if (passwords.length === 0) continue;
       const state = await this.#stateOf(path);
       if (missingIn(state, passwords).length > 0) {
-        const cure = `manifests are not secret, so list it under the service's secrets, with the target ${file.target}`;
+        const cure =
+          `manifests are not secret, so list it under the service's secrets, with the target ${file.target}` +
+          (isWritable ? "; if each device should fill it, as with acme.json, ship an empty file instead" : "");
         const shown = `./${relative(dirname(resolve(this.#root.file.project)), path)}`.replace("./../", "../");
         field.fileLoss(shown, `holds a password or key, and ${reasonOf(state)}; ${cure}`);
       } else if (recognized.length > 0) field.note("passwordFile", file.target);
@@ -144,7 +160,7 @@ export class PrivatePasswords {
   /** The private passwords of variables that a file repeats, as a mounted `.env` does. */
   #knownIn(text: string): string[] {
     const named = [...this.#origins].filter(({ isComposeFile, name }) => !isComposeFile && text.includes(name));
-    const candidates = [...this.#distinct.keys(), ...named.flatMap(({ passwords }) => [...passwords])];
+    const candidates = [...this.#distinct, ...named.flatMap(({ passwords }) => [...passwords])];
     return candidates.filter((password) => text.includes(password));
   }
 
@@ -153,17 +169,16 @@ export class PrivatePasswords {
     if (origin === undefined) return undefined;
     if (text.length >= DISTINCT_MIN_CHARS) {
       this.#root.file.budget.spend({ uses: 0, sizeBytes: this.#distinct.size });
-      for (const password of this.#distinct.keys()) if (text.includes(password)) origin.passwords.add(password);
+      for (const password of this.#distinct) if (text.includes(password)) origin.passwords.add(password);
     }
     return origin.passwords.size > 0 ? origin : undefined;
   }
 
-  async #missingInGit({ file, isComposeFile, passwords }: Origin): Promise<string[]> {
+  async #missingInGit({ file, passwords }: Origin): Promise<string[]> {
     if (file === undefined) return [...passwords];
     const state = await this.#stateOf(file);
-    // A project without Git has only its Compose files to show what everybody may read.
-    const isPublic = isComposeFile && state.kind === "unknown" &&
-      (await this.#stateOf(this.#root.file.project)).kind === "unknown";
+    // Whoever gets a project gets its first Compose file, even without Git. An override file may well be private.
+    const isPublic = file === this.#root.file.project && state.kind === "unknown";
     return isPublic ? [] : missingIn(state, [...passwords]);
   }
 
@@ -181,7 +196,10 @@ function givenName({ key, path }: Field): string {
 
 function missingIn(state: GitState, passwords: string[]): string[] {
   if (state.kind === "tracked") return [];
-  return state.kind === "changed" ? passwords.filter((password) => !state.text.includes(password)) : passwords;
+  if (state.kind !== "changed") return passwords;
+  // A Compose file has `$$` for each dollar sign of a password.
+  const texts = [state.text, state.text.replaceAll("$$", "$")];
+  return passwords.filter((password) => !texts.some((text) => text.includes(password)));
 }
 
 /** Says why a file's passwords count as private, worded to follow the file's name. */

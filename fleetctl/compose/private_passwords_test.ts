@@ -149,11 +149,25 @@ Deno.test("a password from --env, or from a file outside Git, is refused until a
   }
 });
 
+Deno.test("outside Git, only the first Compose file may give a password to the manifest", async () => {
+  const compose = web("environment: {SAMPLE_TOKEN: sample}");
+  assertEquals((await convert(compose)).containers[0]?.env, { SAMPLE_TOKEN: "sample" });
+  const files = { "site.yaml": "services: {web: {environment: {DB_PASSWORD: hunter2}}}" };
+  const { code, err } = await convert(compose, files, "@/site.yaml");
+  assertEquals([code, refused(err), err.includes("hunter2")], [EXIT.badDocument, ["DB_PASSWORD"], false]);
+});
+
 Deno.test("--secret needs no value for its variable, as in a clone without .env", async () => {
   for (const entry of ['["TOKEN=${TOKEN:?}"]', '{TOKEN: "${TOKEN:?}"}', "[TOKEN=$TOKEN]", "[TOKEN]"]) {
     const { containers: [first], err } = await convert(web(`environment: ${entry}`), {}, "--secret TOKEN=door");
     assertEquals([first?.secrets, err.includes("--env")], [[{ name: "door", env: "TOKEN" }], false], err);
   }
+});
+
+testWithGit("an edit of a Compose file does not make the passwords private that Git has", async () => {
+  const then = (dir: string) => Deno.writeTextFile(`${dir}/compose.yaml`, "# edited\n", { append: true });
+  const { containers: [first] } = await convertInGit(web("environment: {TOKEN: pa$$word}"), {}, { then });
+  assertEquals(first?.env, { TOKEN: "pa$word" });
 });
 
 testWithGit("a waiver keeps a variable of an untracked file in the manifest", async () => {
@@ -226,6 +240,7 @@ testWithGit("a mounted file with a key or password is refused unless Git has it,
   const { err } = await convertInGit(compose, files, { tracked: "certs/test.key", flags: "--waive volumes" });
   assertEquals(refused(err), paths);
   assertStringIncludes(err, "under the service's secrets, with the target /certs/inner/server.key");
+  assertEquals(err.match(/\S+(?= holds .* ship an empty file)/g), ["./app.ini"]);
   assertEquals(noted(err, "seem to hold a password"), ["web: /certs/test.key"]);
   const waivers = [...paths, "WORD", "certs/test.key"].map((path) => `--waive ${path}`).join(" ");
   assertEquals((await convert(compose, files, waivers)).code, EXIT.ok);
