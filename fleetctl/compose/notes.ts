@@ -51,7 +51,7 @@ const STEPS = {
     "so run each command now, and again whenever the password changes",
   passwordVariable: "these variables look like passwords, and manifests are not secret",
   passwordFile: "these files seem to hold a password or key, and manifests are not secret; mount them under the " +
-    `service's secrets instead; see ${GUIDE}#variables-and-passwords`,
+    `service's secrets instead; see ${GUIDE}#keys-and-other-secret-files`,
   unlocatedSecret: "the paths of these secrets have ~ or an unset variable; check that no mounted folder holds their " +
     "files, which would go into the manifest",
   ignoredFile: "Git ignores these files, but they ship, and replace each device's own; check that they are not this " +
