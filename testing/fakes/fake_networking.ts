@@ -9,10 +9,13 @@ export class FakeNetworking implements Networking {
   /** By name. */
   readonly networks = new Map<string, ContainerNetwork>();
   deviceNameServers = ["192.0.2.53"];
+  deviceSearchDomains: string[] = [];
   /** The IDs of the containers whose `host-gateway` no longer leads to the device. */
   readonly staleGateways = new Set<string>();
   /** The name servers that each container asks, by its ID. */
   readonly nameServersOf = new Map<string, readonly string[]>();
+  /** The search domains of each container, by its ID. */
+  readonly searchDomainsOf = new Map<string, readonly string[]>();
   readonly #usedNames: () => (string | undefined)[];
 
   constructor(usedNames: () => (string | undefined)[]) {
@@ -25,6 +28,7 @@ export class FakeNetworking implements Networking {
 
   started(id: string): void {
     this.nameServersOf.set(id, this.deviceNameServers);
+    this.searchDomainsOf.set(id, this.deviceSearchDomains);
   }
 
   prune(labels: Readonly<Record<string, string>>): Promise<void> {
@@ -39,6 +43,10 @@ export class FakeNetworking implements Networking {
     return Promise.resolve(this.deviceNameServers);
   }
 
+  searchDomains(): Promise<string[]> {
+    return Promise.resolve(this.deviceSearchDomains);
+  }
+
   hasStaleGateway(id: string): Promise<boolean> {
     return Promise.resolve(this.staleGateways.has(id));
   }
@@ -49,8 +57,9 @@ export class FakeNetworking implements Networking {
 
   refresh(id: string): Promise<boolean> {
     const servers = this.deviceNameServers;
-    const isStale = servers.length > 0 && servers.join() !== this.nameServersOf.get(id)?.join();
-    if (isStale) this.nameServersOf.set(id, servers);
+    const present = [...this.nameServersOf.get(id) ?? [], ...this.searchDomainsOf.get(id) ?? []];
+    const isStale = servers.length > 0 && [...servers, ...this.deviceSearchDomains].join() !== present.join();
+    if (isStale) this.started(id);
     return Promise.resolve(isStale);
   }
 }

@@ -121,13 +121,14 @@ function macAddressOf(address: string): string {
 }
 
 function networkOf(spec: SpecWithHosts): Record<string, unknown> {
-  const { baseHostsFile, extraHosts, hostname, network, networkMode, sysctls } = spec;
+  const { baseHostsFile, extraHosts, hostname, network, networkMode, searchDomains, sysctls } = spec;
   const nsmode = network === undefined ? networkMode : "bridge";
   return defined({
     netns: nsmode && { nsmode },
     Networks: network && { [network.name]: networkOptions(network) },
     hostname,
     base_hosts_file: baseHostsFile,
+    dns_search: searchDomains,
     hostadd: extraHosts?.map(({ address, name }) => `${name}:${address}`),
     sysctl: sysctls,
   });

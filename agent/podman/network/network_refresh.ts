@@ -9,7 +9,7 @@
  */
 import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { type Decoded, list, nullable, object, optional } from "../../../contracts/core/codec.ts";
+import { type Decoded, flag, list, nullable, object, optional } from "../../../contracts/core/codec.ts";
 import type { FileEdit } from "../api/file_editor.ts";
 import { anyString } from "../api/podman_answers.ts";
 import {
@@ -20,6 +20,7 @@ import {
   readResolvConf,
   textBehindPasta,
 } from "./resolv_conf.ts";
+import { textWithDomains } from "./search_domains.ts";
 
 /**
  * In rootless Podman 5, the bridge networks share one `resolv.conf`. This is its path, relative to a container's own
@@ -32,6 +33,9 @@ export const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.co
  * helper's own file. Podman has just generated that file, so it respects the settings in `containers.conf`.
  */
 const COPY_SCRIPT = `text=$(cat /etc/resolv.conf) && printf '%s%s\\n' "$1" "$text" >/file`;
+
+/** The script that changes a container's search domains. It keeps the file's date, which tells who wrote the file. */
+const SEARCH_SCRIPT = `written=$(stat -c %y /file) && printf %s "$1" >/file && touch -d "$written" /file`;
 
 /**
  * The script that rewrites `resolv.conf` for containers connected through pasta, Podman 5's network helper.
@@ -61,8 +65,12 @@ rm -f /file/fleet-routed-*
 
 export const inspectedNetwork = object({
   ResolvConfPath: optional(anyString),
-  State: object({ StartedAt: anyString }),
-  HostConfig: object({ NetworkMode: optional(anyString), CapAdd: optional(nullable(list(anyString, 256))) }),
+  State: object({ StartedAt: anyString, Running: optional(flag) }),
+  HostConfig: object({
+    NetworkMode: optional(anyString),
+    CapAdd: optional(nullable(list(anyString, 256))),
+    DnsSearch: optional(nullable(list(anyString, 256))),
+  }),
   NetworkSettings: optional(nullable(object({
     SandboxKey: optional(anyString),
     /** The container's networks. `podman` is the default bridge, which has no name server of its own. */
@@ -70,6 +78,11 @@ export const inspectedNetwork = object({
   }))),
 });
 type Inspected = Decoded<typeof inspectedNetwork>;
+
+/** Whether a container is on a deployment's network, which has a name server for its containers. */
+export function isOnSharedNetwork({ HostConfig, NetworkSettings }: Inspected): boolean {
+  return HostConfig.NetworkMode === "bridge" && NetworkSettings?.Networks?.podman === undefined;
+}
 
 /** A network namespace that is connected through pasta, the network helper of rootless Podman 5. */
 interface PastaNetwork {
@@ -88,11 +101,11 @@ function pastaNetworkOf(container: Inspected, machineRoot: string): PastaNetwork
 
 /** The edits that give a running container the device's current name servers. Empty if they are up to date. */
 export function nameServerEdits(container: Inspected, machineRoot: string): FileEdit[] {
-  const { HostConfig: { NetworkMode: nsmode }, NetworkSettings, ResolvConfPath: own, State } = container;
+  const { HostConfig: { NetworkMode: nsmode }, ResolvConfPath: own, State } = container;
   const device = readDeviceResolvConf(machineRoot);
   if (!own || device === undefined) return [];
   const network = pastaNetworkOf(container, machineRoot);
-  const isOnDefaultBridge = nsmode === "bridge" && NetworkSettings?.Networks?.podman !== undefined;
+  const isOnDefaultBridge = nsmode === "bridge" && !isOnSharedNetwork(container);
   if (nsmode === "host" || isOnDefaultBridge && network === undefined) {
     const file = readResolvConf(machineRoot + own);
     // Ignore a resolver on the device's loopback address, such as systemd-resolved, unless the container uses the host
@@ -111,6 +124,15 @@ export function nameServerEdits(container: Inspected, machineRoot: string): File
     const settings = { netns: { nsmode: "path", value: network.namespace }, pidns: { nsmode: "host" } };
     return { script: PASTA_SCRIPT, args: [textBehindPasta(device), path.slice(folder.length)], file: folder, settings };
   });
+}
+
+/** The edit that gives a running or initialized container the search domains `domains`. Empty if it has them. */
+export function searchDomainEdits(container: Inspected, machineRoot: string, domains: readonly string[]): FileEdit[] {
+  const { HostConfig, ResolvConfPath: own, State } = container;
+  if (!own || HostConfig.NetworkMode === "none") return [];
+  const file = readResolvConf(machineRoot + own);
+  const text = file && textWithDomains(file, State.Running ? Date.parse(State.StartedAt) : Infinity, domains);
+  return text === undefined ? [] : [{ script: SEARCH_SCRIPT, args: [text], file: own }];
 }
 
 /**

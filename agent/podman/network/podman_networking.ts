@@ -9,11 +9,19 @@ import { flag, list, nullable, object, optional } from "../../../contracts/core/
 import { HOST_GATEWAY } from "../../../contracts/containers/container_settings.ts";
 import { engineError, ignoreRefusal } from "../engine_error.ts";
 import { FileEditor } from "../api/file_editor.ts";
-import { inspectedNetwork, nameServerEdits, routeEdits, SHARED_RESOLV_CONF } from "./network_refresh.ts";
+import {
+  inspectedNetwork,
+  isOnSharedNetwork,
+  nameServerEdits,
+  routeEdits,
+  searchDomainEdits,
+  SHARED_RESOLV_CONF,
+} from "./network_refresh.ts";
 import { anyString, isBefore, type PodmanVersions } from "../api/podman_answers.ts";
-import { inspectRequest, type PodmanApi, readVersions } from "../api/podman_api.ts";
+import { containerPath, inspectRequest, type PodmanApi, readVersions } from "../api/podman_api.ts";
 import type { ContainerNetwork, ContainerSpec, Networking } from "../port.ts";
 import { predatesNameServers, readDeviceResolvConf, readResolvConf, type ResolvConf } from "./resolv_conf.ts";
+import { dropsSearchDomains, hasConfiguredDomains, PODMAN_DOMAIN, readSearchDomains } from "./search_domains.ts";
 import { ScratchContainer } from "../api/scratch_container.ts";
 import { engineReference } from "../containers/spec_generator.ts";
 
@@ -49,7 +57,9 @@ const DNS_PORT = 53;
  */
 const UNFORWARDED_WILDCARD = "::ffff:0.0.0.0";
 
-const security = object({ host: object({ security: object({ rootless: flag }) }) });
+const hostInfo = object({
+  host: object({ security: object({ rootless: flag }), rootlessNetworkCmd: optional(anyString) }),
+});
 const inspectedFiles = object({
   ResolvConfPath: optional(anyString),
   HostsPath: optional(anyString),
@@ -94,7 +104,65 @@ export class PodmanNetworking implements Networking {
 
   /** Adapts a container's spec to work around Podman's networking bugs. */
   async adaptSpec(spec: ContainerSpec, versions: PodmanVersions): Promise<ContainerSpec> {
-    return await this.#adaptToOlderPodman(await this.#avoidDnsPortConflict(spec), versions);
+    const published = await this.#avoidIpv6Resets(await this.#avoidDnsPortConflict(spec), versions);
+    return await this.#adaptToOlderPodman(this.#withSearchDomains(published, versions), versions);
+  }
+
+  /** The search domains that containers should have. Undefined if the agent should leave theirs alone. */
+  #wantedDomains(): string[] | undefined {
+    const root = this.#machineRoot;
+    return hasConfiguredDomains(root, Deno.env.get("HOME")) ? undefined : readSearchDomains(root);
+  }
+
+  /** Names the device's search domains where Podman would drop them, so that they are there when a program starts. */
+  #withSearchDomains(spec: ContainerSpec, { Version }: PodmanVersions): ContainerSpec {
+    if (spec.network === undefined || !dropsSearchDomains(Version)) return spec;
+    const domains = this.#wantedDomains() ?? [];
+    return domains.length === 0 ? spec : { ...spec, searchDomains: [PODMAN_DOMAIN, ...domains] };
+  }
+
+  /**
+   * Corrects the search domains of a container that is about to start, if it was created with other ones, as at another
+   * site. {@linkcode refresh} comes too late for a program that exits at once without them.
+   */
+  async beforeStart(id: string): Promise<void> {
+    const domains = this.#wantedDomains() ?? [];
+    if (domains.length === 0) return;
+    const what = `give ${id.slice(0, 12)} the device's search domains`;
+    const inspect = () => this.#api.get(inspectRequest(id), inspectedNetwork);
+    try {
+      const container = await inspect();
+      const hasThem = container.HostConfig.DnsSearch?.join() === [PODMAN_DOMAIN, ...domains].join();
+      if (hasThem || container.State.Running || !isOnSharedNetwork(container)) return;
+      if (!dropsSearchDomains((await readVersions(this.#api)).Version)) return;
+      // Podman writes `resolv.conf` when it initializes the container.
+      await this.#api.expect({ what, method: "POST", path: `${containerPath(id)}/init` }, [204, 304]);
+      for (const edit of searchDomainEdits(await inspect(), this.#machineRoot, domains)) {
+        await this.#editor.run(what, edit);
+      }
+    } catch (error) {
+      // A full disk must not keep the container down. The refresh after its start tries again.
+      ignoreRefusal(error);
+    }
+  }
+
+  /**
+   * Publishes TCP ports on IPv4 alone if pasta, Podman 5's network helper, connects the container. pasta accepts an IPv6
+   * client and then resets it if the program listens only on IPv4. Clients of `localhost` try IPv6 first, and fall back
+   * to IPv4 only after a refusal. pasta cannot translate between the two, so a program on `::` loses its IPv6
+   * clients. A bridge network serves both kinds, but hides the clients' addresses.
+   */
+  async #avoidIpv6Resets(spec: ContainerSpec, { Version }: PodmanVersions): Promise<ContainerSpec> {
+    const open = spec.ports.filter(({ hostIp, protocol }) => hostIp === "" && protocol === "tcp");
+    const hasOwnNetwork = spec.network === undefined && (spec.networkMode ?? "private") === "private";
+    if (open.length === 0 || !hasOwnNetwork || isBefore(Version, 5, 0)) return spec;
+    const { rootlessNetworkCmd = "pasta", security } = await this.#host();
+    if (!security.rootless || rootlessNetworkCmd !== "pasta") return spec;
+    return { ...spec, ports: spec.ports.map((port) => open.includes(port) ? { ...port, hostIp: "0.0.0.0" } : port) };
+  }
+
+  async #host() {
+    return (await this.#api.get({ what: "reach Podman", path: "/libpod/info" }, hostInfo)).host;
   }
 
   /**
@@ -133,10 +201,9 @@ export class PodmanNetworking implements Networking {
       hostPort === DNS_PORT && ["", "0.0.0.0"].includes(hostIp)
     );
     if (taking.length === 0 || spec.network === undefined && spec.networkMode !== "bridge") return spec;
-    const { host } = await this.#api.get({ what: "reach Podman", path: "/libpod/info" }, security);
     // Skip this workaround if Podman runs as root. The workaround suppresses the forwarding rule of netavark, Podman's
     // network backend. A Podman that runs as root has no other way to forward ports.
-    if (!host.security.rootless) return spec;
+    if (!(await this.#host()).security.rootless) return spec;
     const ports = spec.ports.map((port) => taking.includes(port) ? { ...port, hostIp: UNFORWARDED_WILDCARD } : port);
     return { ...spec, ports };
   }
@@ -221,6 +288,10 @@ export class PodmanNetworking implements Networking {
     return readDeviceResolvConf(this.#machineRoot)?.servers ?? [];
   }
 
+  async searchDomains(): Promise<string[]> {
+    return readSearchDomains(this.#machineRoot) ?? [];
+  }
+
   async lacksNameServers(id: string): Promise<boolean> {
     const device = readDeviceResolvConf(this.#machineRoot);
     if (device === undefined) return false;
@@ -241,6 +312,10 @@ export class PodmanNetworking implements Networking {
     const container = await this.#api.get(inspectRequest(id), inspectedNetwork);
     const edits = nameServerEdits(container, this.#machineRoot);
     for (const edit of [...edits, ...routeEdits(container, this.#machineRoot)]) await this.#editor.run(what, edit);
-    return edits.length > 0;
+    // The edits above may have replaced the file, so its search domains are compared only now.
+    const domains = this.#wantedDomains();
+    const searchEdits = domains === undefined ? [] : searchDomainEdits(container, this.#machineRoot, domains);
+    for (const edit of searchEdits) await this.#editor.run(what, edit);
+    return edits.length + searchEdits.length > 0;
   }
 }

@@ -5,6 +5,7 @@ import { HOST_GATEWAY } from "../../../contracts/containers/container_settings.t
 import { tempFolder } from "../../../testing/temp_files.ts";
 import { PodmanApi } from "../api/podman_api.ts";
 import type { PodmanRequest } from "../api/podman_http.ts";
+import type { ContainerSpec } from "../port.ts";
 import { PodmanNetworking } from "./podman_networking.ts";
 
 const DEVICE = "/etc/resolv.conf";
@@ -110,9 +111,11 @@ Deno.test("containers that are created at once each get the device's address, al
 
 class Podman5 extends PodmanApi {
   rootless = true;
+  rootlessNetworkCmd = "pasta";
 
   override ask() {
-    const body = JSON.stringify({ host: { security: { rootless: this.rootless } } });
+    const { rootless, rootlessNetworkCmd } = this;
+    const body = JSON.stringify({ host: { security: { rootless }, rootlessNetworkCmd } });
     return Promise.resolve({ status: 200, body });
   }
 }
@@ -120,7 +123,7 @@ class Podman5 extends PodmanApi {
 Deno.test("port 53 on all addresses gets no forwarding rule, on a bridge of rootless Podman only", async () => {
   const podman = new Podman5("");
   const ports = [{ hostPort: 53 }, { hostPort: 53, hostIp: "192.0.2.1" }, { hostPort: 54 }]
-    .map((port) => ({ ...port, containerPort: 53 }));
+    .map((port) => ({ ...port, containerPort: 53, protocol: "udp" as const }));
   const addresses = async (networkMode: "bridge" | "private") => {
     const content = containerContent({ name: "dns", image: "localhost/dns:1", networkMode, ports });
     const spec = await new PodmanNetworking(podman, "").adaptSpec({ ...content, name: "dns" }, { Version: "5.4.2" });
@@ -130,4 +133,24 @@ Deno.test("port 53 on all addresses gets no forwarding rule, on a bridge of root
   assertEquals(await addresses("private"), ["", "192.0.2.1", ""]);
   podman.rootless = false;
   assertEquals(await addresses("bridge"), ["", "192.0.2.1", ""]);
+});
+
+Deno.test("a TCP port without an address is published on IPv4 alone, behind pasta only", async () => {
+  const ports = [{ hostPort: 80 }, { hostPort: 81, hostIp: "::" }, { hostPort: 82, protocol: "udp" as const }]
+    .map((port) => ({ ...port, containerPort: 80 }));
+  const addresses = async (more: Partial<ContainerSpec>, host: Partial<Podman5> = {}, Version = "5.4.2") => {
+    const spec = { ...containerContent({ name: "web", image: "localhost/web:1", ports }), name: "web", ...more };
+    const networking = new PodmanNetworking(Object.assign(new Podman5(""), host), "");
+    return (await networking.adaptSpec(spec, { Version })).ports.map(({ hostIp }) => hostIp);
+  };
+  assertEquals(await addresses({}), ["0.0.0.0", "::", ""]);
+  assertEquals(await addresses({ networkMode: "private" }), ["0.0.0.0", "::", ""]);
+  const others = await Promise.all([
+    addresses({ networkMode: "bridge" }),
+    addresses({ network: { name: "shop", labels: {}, names: ["web"] } }),
+    addresses({}, { rootless: false }),
+    addresses({}, { rootlessNetworkCmd: "slirp4netns" }),
+    addresses({}, {}, "4.3.1"),
+  ]);
+  for (const unchanged of others) assertEquals(unchanged, ["", "::", ""]);
 });

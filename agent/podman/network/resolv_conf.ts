@@ -78,9 +78,15 @@ export function isStaleBehindPasta(file: ResolvConf, device: DeviceResolvConf): 
 
 /** Whether the name servers are out of date in a container that got a plain copy of the device's `resolv.conf`. */
 export function isStaleCopy(file: ResolvConf, startedMs: number, device: DeviceResolvConf): boolean {
-  // If the container's program, such as a VPN client, has changed the file since the container started, its name
-  // servers are intentional, and are not compared with the device's.
-  return isStale(file, Math.floor(file.writtenMs) <= startedMs ? file.servers : undefined, device);
+  return isStale(file, isFromProgram(file, startedMs) ? undefined : file.servers, device);
+}
+
+/**
+ * Whether a container's program, such as a VPN client, has written its `resolv.conf` since the container started. The
+ * file's content is then intentional, and is not compared with the device's.
+ */
+export function isFromProgram({ text, writtenMs }: ResolvConf, startedMs: number): boolean {
+  return !text.startsWith(HEADING) && Math.floor(writtenMs) > startedMs;
 }
 
 /**

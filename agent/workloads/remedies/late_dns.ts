@@ -1,5 +1,5 @@
 /**
- * Keeps containers connected when the device's network comes up late, or its name servers change.
+ * Keeps containers connected when the device's network comes up late, or its name servers or search domains change.
  *
  * The engine updates a container's name servers and route while the container runs, so a flapping uplink causes no
  * restart. The exception is a container that started before the device had any name server, which is restarted once.
@@ -131,8 +131,10 @@ export class LateDns {
     return true;
   }
 
+  /** Reads the device's name servers with its search domains, because two sites can differ in the domains alone. */
   async #readServers(): Promise<string> {
-    return (await this.#options.engine.networking.nameServers()).join(" ");
+    const { networking } = this.#options.engine;
+    return [...await networking.nameServers(), ...await networking.searchDomains()].join(" ");
   }
 
   #lastCheck(container: EngineContainer, servers: string): Check {

@@ -72,6 +72,16 @@ storyTest("containers follow each change of a flapping uplink within a minute, w
   assertEquals(world.changes().slice(before), []);
 }, STACK);
 
+storyTest("containers follow a new search domain within a minute, although the name server stays", async (world) => {
+  const { networking } = world.engine;
+  await world.clock.advance(2 * WORKLOAD_RESYNC_MS);
+  const before = world.changes().length;
+  networking.deviceSearchDomains = ["shop.test"];
+  await world.clock.advance(60_000);
+  for (const { name } of STACK) assertEquals(networking.searchDomainsOf.get(idOf(world, name)), ["shop.test"]);
+  assertEquals(world.changes().slice(before), []);
+}, STACK);
+
 storyTest("a container restarts only once, although the uplink fails again during the restart", async (world) => {
   const { engine, engine: { networking } } = world;
   networking.nameServersOf.set(idOf(world, "db"), []);

@@ -13,12 +13,24 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { appLayer, askPodman, endPodmanService, importAppImage, runPodman, trustRegistry } from "../lab_podman.ts";
+import { runParts } from "../parts.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
 const WAIT_MS = 120_000;
 const LAYER_BYTES = 2_000_000;
 const PRINTER = "10.0.2.50";
+const IN_PRINTER = "nsenter --net=/run/netns/printer";
+
+/** A name server on the printer. It gives its own address for the name `scale` in the domain that `/root/domain` holds. */
+const NAME_SERVER_PERL = String.raw`use IO::Socket::INET;
+my $socket = IO::Socket::INET->new(LocalAddr => "${PRINTER}:53", Proto => "udp") or die $!;
+while ($socket->recv(my $query, 512)) {
+  my ($id, $name, $type) = $query =~ /^(..).{10}([^\0]*\0)(....)/s;
+  my $isKnown = lc $name eq pack("(C/a)*", split(/[.\n]/, "scale." . qx(cat /root/domain))) . "\0";
+  my $answer = $isKnown && $type eq "\0\1\0\1" ? pack("n3Nn", 0xc00c, 1, 1, 0, 4) . inet_aton("${PRINTER}") : "";
+  $socket->send($id . pack("n5", $isKnown ? 0x8180 : 0x8183, 1, $answer ? 1 : 0, 0, 0) . $name . $type . $answer);
+}`;
 
 function service(name: string, more: Partial<WorkloadContainer> = {}): WorkloadContainer {
   const script = `cat /etc/hosts >/hosts-at-start; echo ${name} >/name; exec busybox httpd -f -p 8080 -h /`;
@@ -83,12 +95,13 @@ export const LATE_MOUNTS: Scenario = {
 
 /** Gives the device a second network, which exists only between the device and a namespace inside it. */
 async function connectPrinter(device: Device): Promise<void> {
-  await device.sh(`ip netns add printer
+  await device.sh(`[ ! -e /run/netns/printer ] || exit 0
+    ip netns add printer
     ip link add shop type veth peer name eth0 netns printer
     ip address add 10.0.2.10/24 dev shop; ip link set shop up
-    nsenter --net=/run/netns/printer sh -ec 'ip address add ${PRINTER}/24 dev eth0; ip link set eth0 up'
+    ${IN_PRINTER} sh -ec 'ip address add ${PRINTER}/24 dev eth0; ip link set eth0 up'
     mkdir -p /srv/printer; echo printer >/srv/printer/name
-    systemd-run nsenter --net=/run/netns/printer busybox httpd -f -p 8080 -h /srv/printer`);
+    systemd-run ${IN_PRINTER} busybox httpd -f -p 8080 -h /srv/printer`);
 }
 
 async function checkNetwork(lab: LabFleet): Promise<void> {
@@ -97,6 +110,9 @@ async function checkNetwork(lab: LabFleet): Promise<void> {
     for (const [client, server] of [["api", "gateway"], ["api", "printer"], ["alone", "printer"]] as const) {
       await untilPrints(device, client, `timeout 5 busybox wget -qO- ${server}:8080/name`, server);
     }
+    for (const client of ["api", "alone"]) {
+      assertStringIncludes(await inside(device, client, "ping -c 1 -W 10 printer"), "1 packets received");
+    }
     assertEquals(await inside(device, "api", "grep -c gateway /hosts-at-start"), "0");
     assertEquals(await inside(device, "alone", "grep -c gateway /hosts-at-start"), "1");
     assertEquals(await inside(device, "alone", "grep -cF 10.0.2.3 /etc/resolv.conf"), "0");
@@ -104,10 +120,11 @@ async function checkNetwork(lab: LabFleet): Promise<void> {
   };
   await device.sh(`printf '127.0.1.1 gateway\\n${PRINTER} printer\\n127.0.1.1 later\\n' >>/etc/hosts`);
   await connectPrinter(device);
+  const capabilities = { add: ["NET_RAW"] };
   const stack = [
-    service("api", { sharedNetwork: true, ports: [{ hostPort: 8081, containerPort: 8080 }] }),
+    service("api", { capabilities, sharedNetwork: true, ports: [{ hostPort: 8081, containerPort: 8080 }] }),
     service("gateway", { sharedNetwork: true, dependsOn: [{ name: "api" }] }),
-    service("alone", { ports: [{ hostPort: 8082, containerPort: 8080 }] }),
+    service("alone", { capabilities, ports: [{ hostPort: 8082, containerPort: 8080 }] }),
   ];
   await deploy(lab, 1, stack);
   await checkRoutes();
@@ -151,14 +168,61 @@ async function checkHighOwners(lab: LabFleet): Promise<void> {
   assertLess(registry.link.sentBytes - bytesBefore, 1.5 * LAYER_BYTES);
 }
 
+/** Prepares a device at a depot with IPv6, and moves it to a shop whose name server has the same address. */
+async function checkSites(lab: LabFleet): Promise<void> {
+  const { device } = lab;
+  const moveTo = (domain: string) =>
+    device.sh(`echo ${domain} >/root/domain; printf 'search ${domain}\\nnameserver ${PRINTER}\\n' >/etc/resolv.conf`);
+  await connectPrinter(device);
+  await device.write("/root/name_server.pl", NAME_SERVER_PERL);
+  await device.sh(`systemd-run --property=Type=exec ${IN_PRINTER} perl /root/name_server.pl
+    ip address add 2001:db8::10/64 dev shop nodad; ip -6 route add default via 2001:db8::1`);
+  await moveTo("depot.test");
+  const server = (name: string, address: string, more: Partial<WorkloadContainer>) => {
+    const script = `cp /etc/resolv.conf /at-start; echo ${name} >/name; exec busybox httpd -f -p ${address} -h /`;
+    return service(name, { command: ["/bin/sh", "-c", script], ...more });
+  };
+  const containers = [
+    server("till", "0.0.0.0:8080", { sharedNetwork: true, ports: [{ hostPort: 8083, containerPort: 8080 }] }),
+    server("ipv4", "0.0.0.0:8080", { ports: [{ hostPort: 8084, containerPort: 8080 }] }),
+    server("both", "[::]:8080", { sharedNetwork: true, ports: [{ hostPort: 8085, containerPort: 8080 }] }),
+    server("host", "127.0.0.1:8086", { networkMode: "host" }),
+  ];
+  await deploy(lab, 6, containers);
+  const untilNamesResolve = async () => {
+    for (const { name } of containers) await untilPrints(device, name, "wget -qO- scale:8080/name", "printer");
+    assertEquals(await inside(device, "till", "wget -qO- both:8080/name"), "both");
+  };
+  await untilNamesResolve();
+  assertStringIncludes(await inside(device, "till", "cat /at-start"), "depot.test");
+  const urls = "localhost:8083 [::1]:8083 localhost:8084 [2001:db8::10]:8085 127.0.0.1:8085".split(" ");
+  const answers = await device.sh(`curl -gsS -m 5 ${urls.map((url) => `'${url}/name'`).join(" ")}`);
+  assertEquals(answers.split("\n"), ["till", "till", "ipv4", "both", "both"]);
+
+  const pids = () => Promise.all(containers.map(({ name }) => pidOf(device, name)));
+  const before = await pids();
+  await moveTo("shop.test");
+  await untilNamesResolve();
+  assertEquals(await pids(), before);
+
+  // Podman restarts a crashed container by itself, and leaves a stopped one to the agent.
+  await device.sh(`kill -KILL ${before[0]}`);
+  await waitUntil("a restart", async () => ![0, before[0]].includes(await pidOf(device, "till")), WAIT_MS, 1_000);
+  await untilNamesResolve();
+  await runPodman(device, "stop", "web-1.till");
+  await untilNamesResolve();
+  assertStringIncludes(await inside(device, "till", "cat /at-start"), "shop.test");
+}
+
 export const DOCKER_DIFFERENCES: Scenario = {
   name: "docker-differences",
-  title: "containers reach a service with the device's name and a site on 10.0.2.0/24, and have files of any owner",
+  title:
+    "containers reach their site by address, short name and ping, answer on localhost, and have files of any owner",
   options: WORKLOAD_OPTIONS,
   tools: ["docker-registry"],
-  async run(lab) {
+  async run(lab, note) {
     await importAppImage(lab.device);
-    await checkNetwork(lab);
-    await checkHighOwners(lab);
+    const parts = { network: checkNetwork, owners: checkHighOwners, sites: checkSites };
+    await runParts(lab, parts, note, () => lab.device.sh("journalctl --no-pager -n 40 -u fleet-agent"));
   },
 };
