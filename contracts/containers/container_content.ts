@@ -70,6 +70,8 @@ export interface ContainerContent extends ContainerSettings {
   readonly stopTimeoutS: number;
   readonly memoryMiB?: number;
   readonly cpuPercent?: number;
+  /** The most processes and threads, or 0 for no limit. */
+  readonly processes?: number;
   readonly healthCheck?: ContentHealthCheck;
   readonly secrets?: readonly ContentSecret[];
 }

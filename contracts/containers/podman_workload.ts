@@ -43,6 +43,7 @@ import {
   CONTAINER_CPU_MAX_PERCENT,
   CONTAINER_MEMORY_MAX_MIB,
   CONTAINER_MEMORY_MIN_MIB,
+  CONTAINER_PROCESSES_MAX,
   CONTAINER_STOP_DEFAULT_S,
   CONTAINER_STOP_MAX_S,
   CONTAINER_STOP_SHORT_S,
@@ -207,6 +208,10 @@ const containerLimits = object({
     optional(integer(CONTAINER_MEMORY_MIN_MIB, CONTAINER_MEMORY_MAX_MIB)),
   ),
   cpuPercent: described("CPU time, in percent of one CPU.", optional(integer(1, CONTAINER_CPU_MAX_PERCENT))),
+  processes: described(
+    "Processes and threads together, or 0 for no limit. Defaults to Podman's limit, normally 2,048.",
+    optional(integer(0, CONTAINER_PROCESSES_MAX)),
+  ),
 });
 
 /** Decodes a health check: a command whose exit code shows whether the container works. */
@@ -296,7 +301,7 @@ const containerShape = object({
     optional(integer(0, CONTAINER_STOP_MAX_S)),
   ),
   labels: described("Labels of the container in Podman.", optional(containerLabels)),
-  limits: described("Resource limits. Default none.", optional(containerLimits)),
+  limits: described("Resource limits. By default, only processes are limited.", optional(containerLimits)),
   healthCheck: described(
     "Must pass before the container counts as running. The image's own check is ignored.",
     optional(healthCheck),
@@ -329,7 +334,7 @@ export type WorkloadContainer = {
   readonly restartPolicy?: RestartPolicy;
   readonly stopTimeoutSeconds?: number;
   readonly labels?: Record<string, string>;
-  readonly limits?: { readonly memoryMiB?: number; readonly cpuPercent?: number };
+  readonly limits?: { readonly memoryMiB?: number; readonly cpuPercent?: number; readonly processes?: number };
   readonly healthCheck?: {
     readonly command: string[];
     readonly intervalSeconds?: number;

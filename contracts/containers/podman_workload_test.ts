@@ -174,6 +174,7 @@ const LIMITS: readonly [string, number, (count: number) => unknown][] = [
   ],
   ["memory", limits.CONTAINER_MEMORY_MAX_MIB, (memoryMiB) => workloadOf({ ...minimal, limits: { memoryMiB } })],
   ["processors", limits.CONTAINER_CPU_MAX_PERCENT, (cpuPercent) => workloadOf({ ...minimal, limits: { cpuPercent } })],
+  ["processes", limits.CONTAINER_PROCESSES_MAX, (processes) => workloadOf({ ...minimal, limits: { processes } })],
   ...([
     ["intervalSeconds", limits.HEALTH_INTERVAL_MAX_S],
     ["timeoutSeconds", limits.HEALTH_TIMEOUT_MAX_S],

@@ -279,6 +279,8 @@ export const CONTAINER_MEMORY_MIN_MIB = 8;
 export const CONTAINER_MEMORY_MAX_MIB = 1_048_576;
 /** Largest CPU limit of a container, in percent of one CPU: 256 CPUs. */
 export const CONTAINER_CPU_MAX_PERCENT = 25_600;
+/** Largest limit of a container's processes and threads. It is the most that Linux can number. */
+export const CONTAINER_PROCESSES_MAX = 4_194_304;
 /** Maximum number of secrets per container. */
 export const SECRETS_MAX = 64;
 /** Maximum length of a secret's name, in characters, accepted by every Podman version. */

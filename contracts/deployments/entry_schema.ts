@@ -106,7 +106,7 @@ const CONTAINER_FIELDS: FieldSchemas<WorkloadContainer> = {
   restartPolicy: 1,
   stopTimeoutSeconds: STOP_TIMEOUT,
   labels: 1,
-  limits: { memoryMiB: 2, cpuPercent: 2 },
+  limits: { memoryMiB: 2, cpuPercent: 2, processes: 7 },
   healthCheck: {
     command: 2,
     intervalSeconds: 2,

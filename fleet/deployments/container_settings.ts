@@ -49,6 +49,7 @@ function settingsOf(container: WorkloadContainer): Field[] {
         ({ sizeMiB, target }) => sizeMiB ? `${target} (${sizeMiB} MiB)` : target,
       ),
     ],
+    ["Process limit", container.limits?.processes === 0 ? "none" : container.limits?.processes?.toString()],
     ["Ulimits", listText(container.ulimits, ({ hard, name, soft }) => `${name}=${soft}:${hard}`)],
     ["Root", container.readOnlyRoot ? "read-only" : undefined],
     ["New privileges", container.noNewPrivileges ? "none" : undefined],

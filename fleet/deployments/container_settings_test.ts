@@ -28,6 +28,7 @@ Deno.test("a description shows a container's settings, and of its files only nam
       ["Capabilities", "-ALL, +NET_ADMIN"],
       ["Sysctls", "net.ipv4.ip_forward=1"],
       ["In memory", "/cache (8 MiB), /dev/shm (16 MiB)"],
+      ["Process limit", "4096"],
       ["Ulimits", "nofile=512:1024"],
       ["Root", "read-only"],
       ["New privileges", "none"],

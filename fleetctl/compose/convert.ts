@@ -83,7 +83,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
       dependsOn: dependenciesOf(service, services, root),
       init: initOf(service, waive),
       ...lifecycleOf(service, waive),
-      ...resourcesOf(service),
+      ...resourcesOf(service, waive),
       ...rightsOf(service),
       labels: labelsOf(service),
       ...await convertMounts(service, mounts[index] ?? [], context),

@@ -12,7 +12,7 @@ const CASES: [project: (keys: string) => string, defaults: string[], others: str
   [web, [
     "ipc: private, cgroup: private, isolation: default, runtime: runc, use_api_socket: false, privileged: False",
     "cpu_count: 0, cpu_percent: 0, cpu_quota: -1, cpu_period: 100000, cpu_rt_period: 0s, cpu_shares: 1024, cpuset: ''",
-    "mem_reservation: 0m, mem_swappiness: -1, memswap_limit: 0, oom_kill_disable: off, oom_score_adj: 0, pids_limit: -1",
+    "mem_reservation: 0m, mem_swappiness: -1, memswap_limit: 0, oom_kill_disable: off, oom_score_adj: 0, pids_limit: 0",
     "blkio_config: {weight: 0, weight_device: []}, storage_opt: {}, label_file: [], models: null, pull_policy: ''",
     "security_opt: ['apparmor:docker-default', seccomp=builtin], logging: {driver: json-file, options: {}}",
     "deploy: {endpoint_mode: vip, restart_policy: {delay: 0s, max_attempts: 0, window: 0s}}",
@@ -23,7 +23,7 @@ const CASES: [project: (keys: string) => string, defaults: string[], others: str
     "ipc: '${IPC:-private}'",
   ], [
     ...["ipc: host", "cgroup: host", "isolation: hyperv", "runtime: nvidia", "use_api_socket: true", "cpuset: 0"],
-    ...["cpu_quota: 50000", "mem_swappiness: 0", "memswap_limit: -1", "oom_score_adj: -500", "pids_limit: 10"],
+    ...["cpu_quota: 50000", "mem_swappiness: 0", "memswap_limit: -1", "oom_score_adj: -500"],
     ...["blkio_config: {weight: 10}", "storage_opt: {size: 1G}", "label_file: [a]", "oom_kill_disabled: false"],
     ...["security_opt: ['apparmor:unconfined']", "deploy: {restart_policy: {max_attempts: 3}}"],
     ...["deploy: {resources: {reservations: {devices: [{count: 1}]}}}", "healthcheck: {interval: 5s}"],

@@ -167,7 +167,20 @@ function readCapped(field: Field, parse: (text: string) => number, max: number):
   return max;
 }
 
-export function resourcesOf(service: Field) {
+/**
+ * Converts a limit of processes. To Compose, -1 means no limit, and 0 that none is set. A waiver leaves the limit out, for
+ * agents that are too old for it.
+ */
+function processLimitOf(field: Field, waivers: readonly string[]): number | undefined {
+  const limit = field.read(parseDecimal);
+  if (!limit) return undefined;
+  if (isWaived(field, waivers)) {
+    return field.loss("Podman's limit of 2,048 processes stays; remove the waiver to set yours");
+  }
+  return limit === -1 ? 0 : limit;
+}
+
+export function resourcesOf(service: Field, waivers: readonly string[]) {
   const deploy = service.get("deploy");
   for (const field of [deploy.get("replicas"), service.get("scale")]) {
     if ((field.read(parseDecimal) ?? 1) !== 1) {
@@ -187,8 +200,10 @@ export function resourcesOf(service: Field) {
     Boolean,
   );
   const cpus = [limits.get("cpus"), service.get("cpus")].map((field) => field.read(parseDecimal)).find(Boolean);
+  const processes = [limits.get("pids"), service.get("pids_limit")].map((field) => processLimitOf(field, waivers))
+    .find((limit) => limit !== undefined);
   return {
-    limits: { memoryMiB, cpuPercent: cpus && Math.max(1, Math.round(cpus * 100)) },
+    limits: { memoryMiB, cpuPercent: cpus && Math.max(1, Math.round(cpus * 100)), processes },
     shmSizeMiB: service.get("shm_size").read(parseMebibytes) || undefined,
     ulimits: service.get("ulimits").members().flatMap((field) => {
       const [soft, hard] = ["soft", "hard"].map((key) => (field.isMapping ? field.get(key) : field).read(parseDecimal));

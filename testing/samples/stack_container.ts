@@ -43,6 +43,7 @@ export const STACK_CONTAINER: WorkloadContainer = {
   capabilities: { add: ["NET_ADMIN"], drop: ["ALL"] },
   sysctls: { "net.ipv4.ip_forward": "1" },
   tmpfs: [{ target: "/cache", sizeMiB: 8, mode: "1777" }],
+  limits: { processes: 4_096 },
   shmSizeMiB: 16,
   readOnlyRoot: true,
   noNewPrivileges: true,

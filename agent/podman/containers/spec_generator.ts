@@ -225,8 +225,8 @@ function processOf(spec: ContainerSpec): Record<string, unknown> {
   });
 }
 
-function limitsOf({ cpuPercent, memoryMiB }: ContainerSpec): Record<string, unknown> {
-  if (cpuPercent === undefined && memoryMiB === undefined) return {};
+function limitsOf({ cpuPercent, memoryMiB, processes }: ContainerSpec): Record<string, unknown> {
+  if (cpuPercent === undefined && memoryMiB === undefined && processes === undefined) return {};
   const limit = (memoryMiB ?? 0) * MIB;
   const period = 100_000;
   return {
@@ -234,6 +234,8 @@ function limitsOf({ cpuPercent, memoryMiB }: ContainerSpec): Record<string, unkn
       // Podman's `swap` limits memory plus swap. Set it to twice the memory limit, as `podman run --memory` does.
       ...(memoryMiB === undefined ? {} : { memory: { limit, swap: 2 * limit } }),
       ...(cpuPercent === undefined ? {} : { cpu: { quota: cpuPercent * period / 100, period } }),
+      // Runtimes agree that -1 lifts the limit, but not on what 0 means.
+      ...(processes === undefined ? {} : { pids: { limit: processes || -1 } }),
     },
   };
 }

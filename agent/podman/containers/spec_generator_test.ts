@@ -60,6 +60,14 @@ Deno.test("specGenerator() gives a read-only container a writable /dev/shm, unle
   assertEquals(mounts({ tmpfs: [{ target: "/dev/shm", sizeMiB: 2 }] }), [{ ...shm, options: ["size=2m"] }]);
 });
 
+Deno.test("specGenerator() passes on a limit of processes, and lifts Podman's own for 0", () => {
+  const limits = [100, 0].map((processes) => {
+    const app = { name: "app", image: "localhost/app:1", limits: { processes } };
+    return specGenerator(containerSpec(app, ownerOf(entryOf(1, [app]), app), "n"), { size: 65_536 }).resource_limits;
+  });
+  assertEquals(limits, [{ pids: { limit: 100 } }, { pids: { limit: -1 } }]);
+});
+
 Deno.test("engineReference() prefers the digest to the tag", () => {
   const digest = `@sha256:${"a".repeat(64)}`;
   assertEquals(engineReference(`r.io:5000/a/b:1.2${digest}`), `r.io:5000/a/b${digest}`);

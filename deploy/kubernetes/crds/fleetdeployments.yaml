@@ -441,7 +441,7 @@ spec:
                               maxLength: 63
                               pattern: ^(?:[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?)?$
                           limits:
-                            description: Resource limits. Default none.
+                            description: Resource limits. By default, only processes are limited.
                             type: object
                             properties:
                               memoryMiB:
@@ -456,6 +456,13 @@ spec:
                                 format: int64
                                 minimum: 1
                                 maximum: 25600
+                              processes:
+                                description: Processes and threads together, or 0 for no limit. Defaults to Podman's limit, normally 2,048. From 0 to
+                                  4194304.
+                                type: integer
+                                format: int64
+                                minimum: 0
+                                maximum: 4194304
                           healthCheck:
                             description: Must pass before the container counts as running. The image's own check is ignored.
                             type: object

@@ -431,7 +431,7 @@ Deno.test("from-compose fails on a key that changes the stack, until it is waive
   const losses: [keys: string, waiver: string, message: string, rest?: string][] = [
     ["privileged: true", "web.privileged", "never privileged"],
     ["enviroment: {A: b}", "web.enviroment", "did you mean environment?"],
-    ["deploy: {resources: {limits: {pids: 9}}}", "web.deploy", "limits.pids: has no counterpart"],
+    ["deploy: {resources: {limits: {disk: 9}}}", "web.deploy", "limits.disk: has no counterpart"],
     ["uid: 1000", "web.uid", "has no counterpart"],
     ["stop_grace_period: 10m1s", "web.stop_grace_period", "is 601 s, and would be cut to the limit of 600 s"],
     ["cap_add: [SYS_ADMIN]", "web.cap_add", "SYS_ADMIN"],

@@ -105,12 +105,13 @@ Deno.test({
   fn: async () => {
     const service = await PodmanService.start();
     try {
-      const limits = { memoryMiB: 64, cpuPercent: 150 };
+      const limits = { memoryMiB: 64, cpuPercent: 150, processes: 99 };
       const content = containerContent({ name: "app", image: service.image, command: ["/bin/sh"], limits });
       const id = await new PodmanEngine(service.socket).create({ ...content, name: "app" });
-      const format = "{{.HostConfig.Memory}} {{.HostConfig.CpuQuota}} {{.HostConfig.CpuPeriod}}";
+      const format =
+        "{{.HostConfig.Memory}} {{.HostConfig.CpuQuota}} {{.HostConfig.CpuPeriod}} {{.HostConfig.PidsLimit}}";
       const { stdout } = await service.podman("inspect", "--format", format, id);
-      assertEquals(stdout.trim(), `${64 * 1_048_576} 150000 100000`);
+      assertEquals(stdout.trim(), `${64 * 1_048_576} 150000 100000 99`);
     } finally {
       await service.close();
     }

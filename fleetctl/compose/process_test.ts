@@ -1,0 +1,17 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { convert, converted, web } from "../../testing/fleetctl/compose_projects.ts";
+
+Deno.test("from-compose carries over a limit of processes, or its absence, unless it is waived", async () => {
+  const limitOf = async (keys: string, flags = "") => (await converted(web(keys), {}, flags)).first.limits?.processes;
+  assertEquals(await limitOf("pids_limit: 100"), 100);
+  assertEquals(await limitOf("pids_limit: -1"), 0);
+  assertEquals(await limitOf("pids_limit: 0"), undefined);
+  assertEquals(await limitOf("deploy: {resources: {limits: {pids: -1}}}"), 0);
+  assertEquals(await limitOf("pids_limit: -1", "--waive pids_limit"), undefined);
+});
+
+Deno.test("from-compose refuses a limit of processes that is no count", async () => {
+  for (const limit of ["-2", "1.5", "4194305"]) {
+    assertStringIncludes((await convert(web(`pids_limit: ${limit}`))).err, "limits.processes");
+  }
+});
