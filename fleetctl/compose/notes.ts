@@ -22,11 +22,11 @@ const DIFFERENCES = {
     "interpreter, as in 'sh FILE', or put it into the image",
   timezone: "Debian 13 has no /etc/timezone, so the container cannot start there; mount only /etc/localtime, or set TZ",
   hostNetworkCapability: "NET_ADMIN and NET_RAW have no power on the host's network, so changing an address or a " +
-    "route, capturing packets, arping and most builds of ping fail; do that on the host",
+    "route, capturing packets, arping and some builds of ping fail; do that on the host",
   hostCapability: "these capabilities give no power over the device; do that on the host",
   ping: "ping may need the capability NET_RAW, which only Docker grants; add 'cap_add: [NET_RAW]'",
-  hostNetworkPing: "most builds of ping fail on the host's network, whatever the capabilities; remove network_mode, " +
-    "or use another program",
+  hostNetworkPing: "some builds of ping fail on the host's network, whatever the capabilities, and all do for users " +
+    "other than root; remove network_mode, or use another program",
   noHealthCheck: "these services have no healthcheck, so they count as ready while they run; give each one, because " +
     "a rollout ignores an image's own check",
   noRestart: "these services have no restart, so they get on-failure; give a long-running service " +
@@ -69,7 +69,8 @@ const STEPS = {
     "service's user has another ID there",
   ownedDevicePath: "these paths must exist on each device, where the service's user has another ID; give each to the " +
     `agent's user, and run its command as that user; see ${USERS_GUIDE}`,
-  hardware: "root must grant the hardware on each device",
+  hardware: "root must grant the hardware on each device; a program loses it if its entrypoint changes to another " +
+    "user, as with gosu or PUID, so set user instead, or give that user the group 0, as with PGID=0",
   init: "init needs the package catatonit on each device; a device without it keeps its old containers",
   lowPort: "root must allow ports below 1024 on each device, unless it already allows a lower one",
 };
