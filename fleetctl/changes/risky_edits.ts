@@ -38,9 +38,6 @@ interface ContainerEdit {
   readonly will: WorkloadContainer;
 }
 
-/** Matches an empty value, and a URL or connection string whose password is empty. */
-const NO_PASSWORD_REGEXP = /^$|:\/\/[^\s/:@]*:@|\b(?:password|pwd)=(?:[;&\s]|$)/i;
-
 /** @param stored The containers of the stored deployment. Undefined if the deployment is new */
 export function riskyEdits(
   stored: PodmanV0 | undefined,
@@ -150,19 +147,19 @@ function unsetSecrets(edit: ContainerEdit, spec: FleetDeploymentSpec, { catalog,
 }
 
 /**
- * Finds the variables that no longer come from a secret. Only an empty one needs confirmation, because a variable is
- * often removed, or given a value, on purpose.
+ * Finds the variables that no longer come from a secret. In a clone without `.env`, such a variable is empty, or has the
+ * Compose file's sample password. A removed variable needs no confirmation, because that is an everyday edit.
  */
 function lostSecrets({ was, will }: ContainerEdit): RiskyEdit[] {
   return (was.secrets ?? []).flatMap(({ env, name }): RiskyEdit | [] => {
     if (env === undefined || will.secrets?.some((secret) => secret.env === env)) return [];
     const value = will.env !== undefined && Object.hasOwn(will.env, env) ? will.env[env] : undefined;
     const cure = `if it is from a Compose file, convert with its .env, or pass --secret ${env}=${name}`;
-    if (value === undefined || !NO_PASSWORD_REGEXP.test(value)) {
+    if (value === undefined) {
       return { warning: `${will.name}: the variable ${env} no longer comes from the secret ${name}; ${cure}` };
     }
-    const result = value === "" ? `the empty variable ${env}` : `the variable ${env}, with an empty password`;
+    const result = value === "" ? `the empty variable ${env}` : `the plain variable ${env}`;
     const warning = `${will.name}: the secret ${name} becomes ${result}; ${cure}`;
-    return { warning, toConfirm: "a secret becomes an empty variable" };
+    return { warning, toConfirm: `a secret becomes ${value === "" ? "an empty" : "a plain"} variable` };
   });
 }

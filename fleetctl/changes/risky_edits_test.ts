@@ -54,8 +54,8 @@ Deno.test("apply names a risky edit as its dry run does, and needs --yes for it 
     [{ volumes: [PLAIN] }, FOLDER, "too old for a checkout (/data) on 1 target (d5)", [5, 6]],
     [VARIABLE, SECRET, "KEY becomes a secret, but secret door is not set for 1 target (d7)"],
     [SECRET, { env: { KEY: "" } }, "the secret door becomes the empty variable KEY"],
-    [SECRET, { env: { KEY: "postgres://app:@db/shop" } }, "KEY, with an empty password"],
-    [SECRET, { env: { KEY: "Host=db;Password=;User=app" } }, "KEY, with an empty password"],
+    [SECRET, { env: { KEY: "postgres://app:@db/shop" } }, "the secret door becomes the plain variable KEY"],
+    [SECRET, VARIABLE, "the secret door becomes the plain variable KEY"],
   ];
   for (const [stored, wanted, warning, schemas] of cases) {
     const fleet = await fleetWith(stored, schemas);
@@ -63,6 +63,7 @@ Deno.test("apply names a risky edit as its dry run does, and needs --yes for it 
     assertEquals([refused.code, refused.out], [EXIT.usage, ""], warning);
     assertStringIncludes(refused.warnings.join("\n"), warning);
     assertStringIncludes(refused.err, "or pass --yes");
+    assertEquals(refused.err.includes("sesame"), false);
     for (const flag of ["--dry-run", "--yes"]) {
       const { code, warnings } = await apply(fleet, wanted, flag);
       assertEquals([code, warnings], [EXIT.ok, refused.warnings]);
@@ -98,12 +99,10 @@ Deno.test("apply counts the targets that are too old for a new writable file, an
   }
 });
 
-Deno.test("apply only warns if a secret's variable is removed, or gets a value", async () => {
-  for (const wanted of [{}, VARIABLE]) {
-    const { code, err } = await apply(await fleetWith(SECRET), wanted);
-    assertEquals([code, err.includes("sesame")], [EXIT.ok, false]);
-    assertStringIncludes(err, "KEY no longer comes from the secret door");
-  }
+Deno.test("apply only warns if a secret's variable is removed", async () => {
+  const { code, err } = await apply(await fleetWith(SECRET), {});
+  assertEquals(code, EXIT.ok);
+  assertStringIncludes(err, "KEY no longer comes from the secret door");
 });
 
 Deno.test("a variable may become a secret that is set", async () => {
