@@ -121,11 +121,12 @@ class Data implements AsyncDisposable {
     await sweeper.check(new AbortController().signal);
   }
 
-  /** The keys of {@link DELETED} that have a value. */
+  /** The keys of {@link DELETED} that have their deleted value again. A resume writes another one under `servers`. */
   async returned(): Promise<typeof DELETED> {
     const found = [];
     for (const [name, key] of DELETED) {
-      if (await (await this.bus.bucket(name)).get(key)) found.push([name, key] as const);
+      const entry = await (await this.bus.bucket(name)).get(key);
+      if (new TextDecoder().decode(entry?.value) === "{}") found.push([name, key] as const);
     }
     return found;
   }
