@@ -8,7 +8,10 @@
  */
 import { Buffer } from "node:buffer";
 import { existsSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { SUCCESS_EXIT_CODE } from "../../agent/podman/api/file_editor.ts";
+import { mountedFileBeside } from "../../agent/podman/checkout/podman_checkout_storage.ts";
+import { MOUNTED_FILE } from "../../agent/podman/checkout/record.ts";
 import { EXECUTE_SCRIPT, OWNER_SCRIPT, SURVEY_SCRIPT } from "../../agent/podman/checkout/scripts.ts";
 import type { Found, Location, Operation } from "../../agent/podman/checkout/storage.ts";
 import { engineError } from "../../agent/podman/engine_error.ts";
@@ -47,6 +50,7 @@ export class CheckoutSocket {
     }
     if (kind === "volumes" && action === "json") {
       const Mountpoint = this.#dataOf(name);
+      await this.#showOnlyLink(name);
       return existsSync(Mountpoint) ? Response.json({ Mountpoint }) : new Response(null, { status: 404 });
     }
     if (kind !== "containers") return undefined;
@@ -67,6 +71,14 @@ export class CheckoutSocket {
 
   #dataOf(volume: string): string {
     return `${this.#folder}/${volume}/_data`;
+  }
+
+  /** The agent counts the links of a mounted file on the disk, so a file stands there while it has no other link. */
+  async #showOnlyLink(volume: string): Promise<void> {
+    const { volumeFiles } = this.#engine;
+    const path = mountedFileBeside(this.#dataOf(volume));
+    const isOnlyLink = volumeFiles.volumes.has(volume) && await volumeFiles.isOnlyLink(volume, MOUNTED_FILE);
+    await (isOnlyLink ? Deno.writeTextFile(path, "") : rm(path, { force: true }));
   }
 
   async #run(editor: Helper): Promise<void> {

@@ -197,6 +197,11 @@ export class FakeCheckoutStorage implements CheckoutStorage {
     return nodes.has(one) && nodes.get(one) === nodes.get(other);
   }
 
+  async isOnlyLink(volume: string, at: Location): Promise<boolean> {
+    const { nodes } = this.volume(volume);
+    return [...nodes.values()].filter((node) => node === nodes.get(at)).length === 1;
+  }
+
   /** These images have no folders, so the container's user decides. */
   async imageOwner({ user = "0:0" }: CheckoutRequest): Promise<string> {
     return user.includes(":") ? user : `${user}:0`;

@@ -138,7 +138,26 @@ export const CHECKOUT_SUITE: readonly { name: string; run: (world: CheckoutWorld
       await assertRejects(() => apply("1"), Error, "state is not a regular file");
     }
     await apply("2");
-    assertEquals([await world.read("data"), await world.read("saved")], [{ state: "2" }, { "2/state": LINK }]);
+    assertEquals(await world.read("data"), { state: "2" });
+    assertEquals(await world.read("saved"), { "2/state": "replaced", "3/state": LINK });
+  },
+}, {
+  name: "a single file that something else has replaced is saved, and no return restores it",
+  async run(world) {
+    const apply = (content: string) => world.engine.checkouts.apply(releaseOf({}, { volume: singleFileWith(content) }));
+    await apply("1");
+    for (const state of ["first", "first", "second"]) {
+      await world.write({ state });
+      await apply("1");
+    }
+    assertEquals([await world.read("saved"), savedPaths(world)], [{ "2/state": "first" }, [
+      "/.saved-edits/site/2/state",
+    ]]);
+    await world.write({ state: "third" });
+    await apply("2");
+    assertEquals(await world.read("saved"), { "2/state": "first", "3/state": "second", "4/state": "third" });
+    await apply("1");
+    assertEquals(await world.read("data"), { state: "third" });
   },
 }, {
   name: "a second deployment gets a volume only once the first has left it",

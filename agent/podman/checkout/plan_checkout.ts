@@ -22,13 +22,16 @@ import { afterCompletion } from "./history.ts";
 import { planSteps } from "./plan_steps.ts";
 import {
   type CheckoutRecord,
+  hasContentOf,
   inData,
+  inSaved,
   inStaging,
   MOUNTED_FILE,
   ORIGINALS,
   type Release,
   ROOT_OWNER,
   STAGING,
+  stampOf,
   type Step,
   type Tree,
 } from "./record.ts";
@@ -96,6 +99,39 @@ export function planCheckout(record: CheckoutRecord, goal: Goal, observed: Obser
   ];
 }
 
+/**
+ * Plans how {@link MOUNTED_FILE} becomes a saved edit, after another mount of the volume has replaced or deleted `file`.
+ * The link is then the only copy of what the containers have written, before the replacement and since.
+ *
+ * The generation counts as a rollback within one tree, so that no return restores that copy.
+ *
+ * @param record The volume's record, without a pending checkout
+ */
+export function planSavingReplaced(
+  record: CheckoutRecord,
+  file: string,
+  { now, survey }: Omit<Observed, "imageOwner">,
+): Operation[] {
+  const version = record.tree[file];
+  const mounted = survey.found.get(MOUNTED_FILE);
+  if (hasContentOf(mounted, version) || stampOf(mounted) === stampOf(survey.found.get(inData(file)))) return [];
+  const number = nextNumber(record, survey);
+  const copy = inSaved(number, file);
+  const entry = defined({ path: file, version, kind: "edit" as const, failure: "crashes" as const });
+  const generation = { number, from: record.treeId, to: record.treeId, at: now, isRejected: true, entries: [] };
+  const pending = { generation, steps: [defined({ entry, version, clearsTo: copy })] };
+  const during = { ...record, lastNumber: number, expired: [], pending };
+  const after = afterCompletion(during);
+  return [
+    ...deletions(record.expired),
+    recording(during),
+    ...making(foldersOf([copy]), ROOT_OWNER),
+    { kind: "move", at: MOUNTED_FILE, to: copy },
+    recording(after),
+    ...deletions(after.expired),
+  ];
+}
+
 interface Ownership {
   /** The owner of the shipped files. */
   readonly owner: string;
@@ -115,14 +151,18 @@ type Pending = NonNullable<CheckoutRecord["pending"]>;
 
 /** Plans the checkout's steps, and the generation that will receive their entries. */
 function planPending(record: CheckoutRecord, goal: Goal, { now, survey }: Observed): Pending {
-  // After the loss of a record, `saved` can have higher numbers than the record knows.
-  const number = Math.max(record.lastNumber, survey.lastNumber) + 1;
+  const number = nextNumber(record, survey);
   // The files of another deployment have no part in this one's failure.
   const failure = record.deploymentId === goal.deploymentId ? goal.failure : undefined;
   const isRejected = failure !== undefined;
   const generation = { number, from: record.treeId, to: goal.treeId, at: now, isRejected, entries: [] };
   const steps = planSteps(record, { ...goal, failure }, survey, number);
   return { generation, steps };
+}
+
+/** The number of the next generation. After the loss of a record, `saved` can have higher numbers than the record knows. */
+function nextNumber(record: CheckoutRecord, survey: Survey): number {
+  return Math.max(record.lastNumber, survey.lastNumber) + 1;
 }
 
 /** The record that announces the steps. */

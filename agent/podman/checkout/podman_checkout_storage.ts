@@ -100,11 +100,17 @@ export class PodmanCheckoutStorage implements CheckoutStorage {
 
   async isSameFile(volume: string, one: Location, other: Location): Promise<boolean> {
     const areas = await this.#areasOf(volume);
-    // The agent may be unable to enter a folder that belongs to a container's user.
-    const inodeAt = (at: Location) =>
-      lstat(this.#parts.machineRoot + pathOf(at, areas), { bigint: true }).then(({ ino }) => ino, () => undefined);
-    const inode = await inodeAt(one);
-    return inode !== undefined && inode === await inodeAt(other);
+    const found = await this.#lookAt(one, areas);
+    return found !== undefined && found.ino === (await this.#lookAt(other, areas))?.ino;
+  }
+
+  async isOnlyLink(volume: string, at: Location): Promise<boolean> {
+    return (await this.#lookAt(at, await this.#areasOf(volume)))?.nlink === 1n;
+  }
+
+  /** Undefined if nothing is there, or if the agent cannot enter a folder that belongs to a container's user. */
+  #lookAt(at: Location, areas: Areas) {
+    return lstat(this.#parts.machineRoot + pathOf(at, areas), { bigint: true }).catch(() => undefined);
   }
 
   async imageOwner({ image, user, volume: { file, source, target } }: CheckoutRequest): Promise<string> {

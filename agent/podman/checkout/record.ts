@@ -63,7 +63,10 @@ const entry = object({
   leftAs: optional(word),
   /** Set for an `edit` that is a folder. */
   isFolder: optional(flag),
-  /** Set if a rollback found the content, which is then never restored. `trial` means a failed startup check. */
+  /**
+   * Set if a rollback found the content, which is then never restored. `trial` means a failed startup check. A single
+   * file that was replaced in its volume gets `crashes` too, because earlier agents must be able to read the record.
+   */
   failure: optional(oneOf(["trial", "crashes"])),
   /**
    * Set if a return had restored the path before this checkout: the numbers of the generations that had displaced the
@@ -185,6 +188,10 @@ export function inData(path: string): Location {
   return `data${path}`;
 }
 
+export function inSaved(number: number, path: string): Location {
+  return `saved/${number}${path}`;
+}
+
 /** Where a shipped file waits for its rename. */
 export function inStaging(path: string): Location {
   return `${STAGING}/${flatName(path)}`;
@@ -192,7 +199,7 @@ export function inStaging(path: string): Location {
 
 /** Where the content of an entry is kept. Undefined if the entry has none. */
 export function copyOf(number: number, { kind, path }: Entry): Location | undefined {
-  if (kind === "edit") return `saved/${number}${path}`;
+  if (kind === "edit") return inSaved(number, path);
   return kind === "original" ? `${ORIGINALS}/${number}-${flatName(path)}` : undefined;
 }
 

@@ -76,6 +76,8 @@ export interface CheckoutStorage {
   survey(volume: string, locations: readonly Location[]): Promise<Survey>;
   /** Whether two locations are hard links to one file. Cheap, and false if in doubt. */
   isSameFile(volume: string, one: Location, other: Location): Promise<boolean>;
+  /** Whether a file is at a location, and has no other hard link. Cheap, and false if in doubt. */
+  isOnlyLink(volume: string, at: Location): Promise<boolean>;
   /** The owner that an empty volume would get from the container's image and user. */
   imageOwner(request: CheckoutRequest): Promise<string>;
   /** Executes the operations in order, and stops at the first that fails. */

@@ -13,7 +13,16 @@ import { engineError, ignoreRefusal } from "../engine_error.ts";
 import type { CheckoutRequest, Checkouts, SavedEdit } from "../port.ts";
 import { withProgress } from "../with_progress.ts";
 import { afterInterruption, evidenceOf, savedEditsOf } from "./history.ts";
-import { foldersOf, type Goal, isReached, making, needsImageOwner, planCheckout, recording } from "./plan_checkout.ts";
+import {
+  foldersOf,
+  type Goal,
+  isReached,
+  making,
+  needsImageOwner,
+  planCheckout,
+  planSavingReplaced,
+  recording,
+} from "./plan_checkout.ts";
 import { locationsToSurvey } from "./plan_steps.ts";
 import {
   type CheckoutRecord,
@@ -52,8 +61,11 @@ export class VolumeCheckouts implements Checkouts {
       const record = await this.#readFor(request);
       const withRoom = (work: () => Promise<void>) =>
         this.#storage.withRoom(work, { isReturn: goesBack(record, goal) });
-      if (!isReached(record, goal)) await withRoom(() => this.#reach(goal));
       const { file, source } = request.volume;
+      if (file !== undefined && await this.#storage.isOnlyLink(source, MOUNTED_FILE)) {
+        await withRoom(() => this.#saveReplaced(goal, file));
+      }
+      if (!isReached(record, goal)) await withRoom(() => this.#reach(goal));
       if (file !== undefined && !await this.#storage.isSameFile(source, inData(file), MOUNTED_FILE)) {
         const link: Operation = { kind: "link", at: inData(file), to: MOUNTED_FILE };
         await withRoom(() => this.#storage.execute(source, [link, { kind: "sync" }]));
@@ -76,15 +88,33 @@ export class VolumeCheckouts implements Checkouts {
 
   async #reach(goal: Goal): Promise<void> {
     const { deploymentId, volume: { source } } = goal;
-    const stored = await this.#read(source);
-    await this.#requireNoOtherHolder(stored, goal);
-    const settled = stored?.pending === undefined ? stored : await this.#settle(source, stored);
+    const settled = await this.#readToChange(goal);
     const survey = await this.#storage.survey(source, locationsToSurvey(settled, goal));
     const record = settled ?? firstRecord(deploymentId, survey.found.get("data"));
     const imageOwner = needsImageOwner(record, goal) ? await this.#storage.imageOwner(goal) : undefined;
-    const now = new Date(this.#clock.nowMs()).toISOString();
-    await this.#storage.execute(source, planCheckout(record, goal, { survey, imageOwner, now }));
+    await this.#storage.execute(source, planCheckout(record, goal, { survey, imageOwner, now: this.#now() }));
     await this.#read(source);
+  }
+
+  /** Saves what containers have written to their single file, which something else has replaced in the volume. */
+  async #saveReplaced(goal: Goal, file: string): Promise<void> {
+    const { deploymentId, volume: { source } } = goal;
+    const settled = await this.#readToChange(goal);
+    const survey = await this.#storage.survey(source, ["data", inData(file), MOUNTED_FILE]);
+    const record = settled ?? firstRecord(deploymentId, survey.found.get("data"));
+    await this.#storage.execute(source, planSavingReplaced(record, file, { survey, now: this.#now() }));
+    await this.#read(source);
+  }
+
+  /** Reads the record of a volume that is about to change. The result has no pending checkout. */
+  async #readToChange(goal: Goal): Promise<CheckoutRecord | undefined> {
+    const stored = await this.#read(goal.volume.source);
+    await this.#requireNoOtherHolder(stored, goal);
+    return stored?.pending === undefined ? stored : await this.#settle(goal.volume.source, stored);
+  }
+
+  #now(): string {
+    return new Date(this.#clock.nowMs()).toISOString();
   }
 
   /** Refuses the checkout while a container of another deployment has its own checkout of the volume. */

@@ -10,6 +10,7 @@ import {
   releaseOf,
   rollbackTo,
   SHOP_ID,
+  singleFileWith,
   SITE,
 } from "../../../testing/samples/checkout_samples.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
@@ -470,4 +471,21 @@ Deno.test("a checkout that takes minutes keeps reporting progress, and stops whe
   await applied;
   await clock.advance(180_000);
   assertEquals(reports, 19);
+});
+
+Deno.test("a power cut anywhere loses neither a single file nor the copy that it has replaced", async () => {
+  const release = (content: string) => releaseOf({}, { volume: singleFileWith(content) });
+  const withReplacedFile = async () => {
+    const device = new Device();
+    await device.apply(release("1"));
+    device.volume.write({ state: "mounted" });
+    await device.apply(release("1"));
+    device.volume.write({ state: "replacement" });
+    return device;
+  };
+  await afterEachCut(withReplacedFile, release("2"), async (device, where) => {
+    await device.apply(release("1"));
+    assertEquals([device.files, await device.namedEdits()], [{ state: "replacement" }, ["mounted"]], where);
+    assert(await device.storage.isSameFile(SITE, "data/state", "state/mounted"), where);
+  });
 });

@@ -109,6 +109,19 @@ Deno.test({
       assertEquals(await shell(await release("1"), "cat /etc/state"), "edit");
     });
 
+    await step("what a container writes to a single file that was replaced is saved", async (world) => {
+      const volume = singleFileWith("shipped");
+      const apply = () => world.engine.checkouts.apply(releaseOf({}, { volume }));
+      await apply();
+      const id = await start(world, "app", { volumes: [volume] });
+      await world.write({ state: "replaced" });
+      assertEquals(await shell(id, "echo late >/etc/state"), "");
+      await world.engine.stop(id, true);
+      await apply();
+      await world.engine.start(id);
+      assertEquals(await shell(id, "cat /.saved-edits/site/2/state /etc/state"), "late replaced");
+    });
+
     await step("Podman's own start does not follow a link in the place of a single file", async (world) => {
       const volume = singleFileWith("shipped");
       await world.engine.checkouts.apply(releaseOf({}, { volume }));
