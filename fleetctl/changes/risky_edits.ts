@@ -49,13 +49,15 @@ export function riskyEdits(
     ...edits.flatMap(lostCopies),
     ...tooOldTargets(edits, spec, surroundings.devices),
     ...edits.flatMap((edit) => unsetSecrets(edit, spec, surroundings)),
+    ...unsetSuccessors(stored, spec, surroundings),
     ...edits.flatMap(lostSecrets),
   ];
 }
 
 /** Whether {@link riskyEdits} would look at the devices or secrets, which are slow to read in a large fleet. */
 export function needsSurroundings(stored: PodmanV0 | undefined, wanted: PodmanV0): boolean {
-  return containerEdits(stored, wanted).some((edit) => newCheckouts(edit).length + newSecrets(edit).length > 0);
+  return successorSecrets(stored, wanted).length > 0 ||
+    containerEdits(stored, wanted).some((edit) => newCheckouts(edit).length + newSecrets(edit).length > 0);
 }
 
 function containerEdits(stored: PodmanV0 | undefined, { containers }: PodmanV0): ContainerEdit[] {
@@ -143,6 +145,30 @@ function unsetSecrets(edit: ContainerEdit, spec: FleetDeploymentSpec, { catalog,
     if (unset === undefined) return [];
     const toConfirm = "a variable becomes a secret without a value";
     return { warning: `${change}, but ${unset}`, toConfirm, unsetSecret: name };
+  });
+}
+
+/**
+ * The new secrets of variables that came from another secret. The converter names a secret after a variable or a service,
+ * so renaming either one renames the secret. For the same reason, the variable may have been in any container.
+ */
+function successorSecrets(stored: PodmanV0 | undefined, wanted: PodmanV0): string[] {
+  const secretsOf = (workload?: PodmanV0) => workload?.containers.flatMap(({ secrets = [] }) => secrets) ?? [];
+  const earlier = secretsOf(stored);
+  const successors = secretsOf(wanted).filter(({ env, name }) =>
+    env !== undefined && earlier.some((old) => old.env === env) && !earlier.some((old) => old.name === name)
+  );
+  return [...new Set(successors.map(({ name }) => name))];
+}
+
+function unsetSuccessors(
+  stored: PodmanV0 | undefined,
+  spec: FleetDeploymentSpec,
+  { catalog, devices }: Surroundings,
+): RiskyEdit[] {
+  return successorSecrets(stored, spec.podmanV0).flatMap((name): RiskyEdit | [] => {
+    const warning = catalog && unsetSecretWarning(name, spec, devices, catalog);
+    return warning === undefined ? [] : { warning, unsetSecret: name };
   });
 }
 

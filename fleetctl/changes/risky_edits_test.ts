@@ -105,6 +105,19 @@ Deno.test("apply only warns if a secret's variable is removed", async () => {
   assertStringIncludes(err, "KEY no longer comes from the secret door");
 });
 
+Deno.test("apply warns once if a variable gets another secret that is not set, also in a renamed container", async () => {
+  for (const name of ["web", "app"]) {
+    const fleet = await fleetWith(SECRET);
+    const wanted = { name, secrets: [{ name: "gate", env: "KEY" }] };
+    for (const flag of ["--dry-run", ""]) {
+      const { code, warnings } = await apply(fleet, wanted, flag);
+      assertEquals([code, warnings.length], [EXIT.ok, 1]);
+      assertStringIncludes(warnings.join(), "secret gate is not set for 1 target (d7)");
+    }
+    assertEquals((await apply(fleet, wanted)).warnings, []);
+  }
+});
+
 Deno.test("a variable may become a secret that is set", async () => {
   const fleet = await fleetWith(VARIABLE);
   const readInput = () => Promise.resolve(new TextEncoder().encode("sesame"));
