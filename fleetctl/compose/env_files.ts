@@ -12,7 +12,7 @@ import type { Finding } from "./findings.ts";
 import { statIfPresent } from "./local_files.ts";
 import { markPasswords } from "./password_patterns.ts";
 import { type Value, valueOf } from "./values.ts";
-import { parseEnvFile, type Variables } from "./variables.ts";
+import { howToSet, parseEnvFile, type Variables } from "./variables.ts";
 
 /**
  * Reads a project's env files, and returns all its variables. Variables that are already set (`variables`) override
@@ -29,7 +29,7 @@ export async function readVariables(
   const values = new Map<string, Value>();
   for (const place of names ?? ((await statIfPresent(beside))?.isFile ? [beside] : [])) {
     const onUnset = (name: string) =>
-      findings.push({ kind: "note", topic: "unsetVariable", place, path: [], message: `pass --env ${name}=VALUE` });
+      findings.push({ kind: "note", topic: "unsetVariable", place, path: [], message: howToSet(name) });
     const read = await readEnvFile(place, { get: (name) => variables.get(name) ?? values.get(name), onUnset, budget });
     for (const [name, value] of read) values.set(name, value);
   }

@@ -12,7 +12,7 @@ import { markAsPassword, markPasswords } from "./password_patterns.ts";
 import { type SecretFile, secretsAt, secretSource, secretTarget } from "./secret_files.ts";
 import { parseBoolean } from "./units.ts";
 import { textOf, type Value } from "./values.ts";
-import { useVariable } from "./variables.ts";
+import { howToSet, useVariable } from "./variables.ts";
 
 export interface SecretOptions {
   readonly group: readonly string[];
@@ -106,7 +106,7 @@ function refuseVariable(envFile: Field, name: string, { key, shown }: SecretFile
 
 /** Looks up a variable that a service lists without a value, as in `environment: [DEBUG]`. */
 function readProjectVariable(field: Field): Value | undefined {
-  return useVariable(field.key, field.variables) ?? field.note("valuelessVariable", `pass --env ${field.key}=VALUE`);
+  return useVariable(field.key, field.variables) ?? field.note("valuelessVariable", howToSet(field.key));
 }
 
 function envFileName(item: Field): string {

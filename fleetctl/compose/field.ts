@@ -10,7 +10,7 @@ import type { Budget } from "./budget.ts";
 import { type Finding, pathText, type Problem } from "./findings.ts";
 import type { Topic } from "./notes.ts";
 import { type Origin, sliceOf, textOf, type Value } from "./values.ts";
-import { interpolate, useVariable } from "./variables.ts";
+import { howToSet, interpolate, useVariable } from "./variables.ts";
 
 export interface ComposeFile {
   readonly name: string;
@@ -234,8 +234,8 @@ export class Field {
     // there it is reported as a `loss`, which fails the conversion by default.
     const onUnset = (name: string) =>
       this.path[2] === "volumes"
-        ? this.loss(`${name} is not set, so it is empty; pass --env ${name}=VALUE`)
-        : this.note("unsetVariable", `pass --env ${name}=VALUE`);
+        ? this.loss(`${name} is not set, so it is empty; ${howToSet(name)}`)
+        : this.note("unsetVariable", howToSet(name));
     return { budget: this.file.budget, get: (name: string) => this.file.variables.get(name), onUnset };
   }
 

@@ -72,7 +72,7 @@ interface Match {
   readonly isQuoted: boolean;
 }
 
-function isPasswordName(name: string): boolean {
+export function isPasswordName(name: string): boolean {
   const words = name.replace(/(?<=[a-z])(?=[A-Z])/g, "_").toLowerCase().replace(/[.-]/g, "_");
   if (NO_PASSWORD_REGEXP.test(words)) return false;
   if (LAST_WORD_REGEXP.test(words)) return true;

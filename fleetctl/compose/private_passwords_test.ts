@@ -37,6 +37,14 @@ function refused(err: string): string[] {
   return Array.from(err.matchAll(/error: .*\(or pass --waive (\S+)\)$/gm), ([, waiver = ""]) => waiver);
 }
 
+Deno.test("the cure for a missing password is not --env, which would be refused", async () => {
+  for (const variable of ["X=$DB_PASSWORD", '"X=${DB_PASSWORD:?}"', "DB_PASSWORD"]) {
+    const { err } = await convert(web(`environment: [${variable}]`));
+    assertStringIncludes(err, "set DB_PASSWORD in .env, or pass --secret VARIABLE=NAME");
+    assert(!err.includes("--env"), err);
+  }
+});
+
 testWithGit("a password from an untracked file becomes a secret, whatever it is called on the way", async () => {
   const files = {
     ".env": "PLAIN=hunter2\nDB_PASSWORD=hunter2\nALIAS=${DB_PASSWORD}\nURL=sql://app:hunter2@db\nHOST=db",

@@ -8,6 +8,7 @@
  */
 import { INVISIBLE, invisibleName } from "../../lib/config/written_text.ts";
 import type { Budget } from "./budget.ts";
+import { isPasswordName } from "./password_patterns.ts";
 import { type Origin, type Piece, textOf, type Value, valueOf } from "./values.ts";
 
 /** Maximum length of an expanded value, in characters. It stops exponential growth, and no manifest could fit more. */
@@ -76,6 +77,13 @@ function closingBrace(text: string, opening: number): number {
   throw new SyntaxError("has a ${ without its }; write $$ for a dollar sign");
 }
 
+/** Tells the user how to give a variable its value. It does not suggest `--env` for a password, which would be refused. */
+export function howToSet(name: string): string {
+  return isPasswordName(name)
+    ? `set ${name} in .env, or pass --secret VARIABLE=NAME for each variable under environment that uses it`
+    : `pass --env ${name}=VALUE`;
+}
+
 function substitute(reference: string, variables: Variables, expand: (operand: string) => Value): Value {
   const [, name, colon, operator, operand = ""] = BRACED_REGEXP.exec(reference) ?? [];
   if (name === undefined) throw new SyntaxError("has a ${…} that Compose does not know; write $$ for a dollar sign");
@@ -89,7 +97,7 @@ function substitute(reference: string, variables: Variables, expand: (operand: s
   }
   // The author's message is shown as written, because its variables could be passwords.
   if (operator === "?") {
-    throw new SyntaxError(`needs a value for ${name}${operand && ` (${operand})`}; pass --env ${name}=VALUE`);
+    throw new SyntaxError(`needs a value for ${name}${operand && ` (${operand})`}; ${howToSet(name)}`);
   }
   variables.budget.spendOnText(name);
   variables.onUnset(name);
