@@ -5,7 +5,7 @@
  * @module
  */
 import { canonicalJson } from "../../contracts/core/canonical_json.ts";
-import { decodeBytes, type Decoded, integer, object, optional } from "../../contracts/core/codec.ts";
+import { decodeBytes, type Decoded, integer, list, object, optional } from "../../contracts/core/codec.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { deviceId, instant, sha256Hex } from "../../contracts/core/formats.ts";
 import { knownResumes } from "../../contracts/devices/resume_mark.ts";
@@ -14,7 +14,7 @@ import { replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 
-const FILE_MAX_BYTES = 16 * 1_024;
+const FILE_MAX_BYTES = 64 * 1_024;
 
 const acknowledged = object({
   deviceId,
@@ -23,8 +23,8 @@ const acknowledged = object({
   updatedAt: instant,
   /** The resumes that had happened by the time of the acknowledgement. None of them frees the device. */
   resumes: knownResumes,
-  /** The digest of the desired state that was counted last, so that a restart does not count it again. */
-  desiredState: optional(sha256Hex),
+  /** The digests of the entries that were counted last, so that a restart does not count them again. */
+  entries: optional(list(sha256Hex, Infinity)),
 });
 export type Acknowledged = Decoded<typeof acknowledged>;
 

@@ -9,7 +9,6 @@
  */
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/core/codec.ts";
-import { defined } from "../../contracts/core/defined.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { CLUSTER_SYNC_INTERVAL_S } from "../../contracts/core/limits.ts";
 import { isNewResume, resumeMark, withResumes } from "../../contracts/devices/resume_mark.ts";
@@ -33,8 +32,8 @@ const BLOCKED_TEXT =
 
 /** Something new that the server asks of the device. Each is counted once, however often it is accepted. */
 export type Order =
-  /** The desired state's digest, which is undefined without deployments. */
-  | { readonly desiredState: string | undefined }
+  /** The desired state, as the sorted digests of its entries. */
+  | { readonly entries: string[] }
   /** The ID of an upgrade, a task or a move. */
   | { readonly id: string };
 
@@ -50,6 +49,8 @@ export interface Admission {
 
 /** The guard, as the loops that take orders from the server see it. */
 export interface OrderGuard {
+  /** The digests of the entries that were accepted last, also before a restart. Known after {@link admit}. */
+  readonly acceptedEntries: readonly string[];
   /**
    * Judges the server, unless that has been done on this connection.
    *
@@ -60,7 +61,10 @@ export interface OrderGuard {
 }
 
 /** For a loop that runs without a guard, and follows any server. */
-export const NO_GUARD: OrderGuard = { admit: () => Promise.resolve({ accept: () => Promise.resolve() }) };
+export const NO_GUARD: OrderGuard = {
+  acceptedEntries: [],
+  admit: () => Promise.resolve({ accept: () => Promise.resolve() }),
+};
 
 /** The guard's fields of the device info. */
 export interface CountReport {
@@ -108,7 +112,7 @@ export class RewindGuard implements OrderGuard {
   #isSaved = true;
   #unconfirmed: Unconfirmed | undefined;
   #count = 0;
-  #desiredState: string | undefined;
+  #entries: string[] = [];
   /** Changes whenever the connection ends or begins. */
   #connection = 0;
   /** Null while the server is behind, and undefined until it has been judged on this connection. */
@@ -118,6 +122,10 @@ export class RewindGuard implements OrderGuard {
   constructor(options: RewindGuardOptions) {
     this.#options = options;
     this.#wakeUp = new WakeUp(options.clock);
+  }
+
+  get acceptedEntries(): readonly string[] {
+    return this.#entries;
   }
 
   /** Forgets the verdict, because the next connection may lead to another server, or to an earlier state of this one. */
@@ -157,7 +165,7 @@ export class RewindGuard implements OrderGuard {
   async #load(): Promise<void> {
     if (this.#isLoaded) return;
     this.#acknowledged = await this.#options.file.read();
-    this.#desiredState = this.#acknowledged?.desiredState;
+    this.#entries = this.#acknowledged?.entries ?? [];
     this.#isLoaded = true;
   }
 
@@ -177,7 +185,7 @@ export class RewindGuard implements OrderGuard {
     }
     this.#followServer();
     const accepted = this.#count = nextAcceptedCount(this.#count, found, this.#acknowledged);
-    const counted = defined({ deviceId: this.#options.deviceId, accepted, desiredState: this.#desiredState });
+    const counted = { deviceId: this.#options.deviceId, accepted, entries: this.#entries };
     const stored = await write({ accepted });
     if (stored === null) return false;
     await this.#onStored({ ...counted, revision: stored.revision, updatedAt: stored.updatedAt }, connection);
@@ -203,10 +211,10 @@ export class RewindGuard implements OrderGuard {
   }
 
   async #accept(admission: Admission, order: Order): Promise<void> {
-    const isNew = "id" in order ? !this.#countedIds.has(order.id) : order.desiredState !== this.#desiredState;
+    const isNew = "id" in order ? !this.#countedIds.has(order.id) : order.entries.join() !== this.#entries.join();
     if (isNew && admission === this.#admission) {
       if ("id" in order) this.#countedIds.add(order.id);
-      else this.#desiredState = order.desiredState;
+      else this.#entries = order.entries;
       this.#count++;
       await this.#publishNow();
     }

@@ -186,17 +186,17 @@ Deno.test("a cluster's acknowledgement counts only once the connection has outli
 
 Deno.test("an idle device, a repeated order and a restart count nothing and write nothing to the disk", async () => {
   await using world = await setUp();
-  const desiredState = "a".repeat(64);
+  const entries = ["a".repeat(64)];
   const agent = await world.start();
   await agent.accept("task");
-  await (await agent.guard.admit())?.accept({ desiredState });
+  await (await agent.guard.admit())?.accept({ entries });
   const before = await world.infos.get(ID);
   const { disk } = world;
   disk.create = () => Promise.reject(new Error("a write"));
   agent.reconnect();
   await agent.accept("task");
   await agent.beat();
-  await (await (await world.start()).guard.admit())?.accept({ desiredState });
+  await (await (await world.start()).guard.admit())?.accept({ entries });
   assertEquals(await world.infos.get(ID), before);
 });
 

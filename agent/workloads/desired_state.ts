@@ -122,12 +122,29 @@ function generationIn(value: SnapshotValue | undefined): DesiredSnapshot["genera
  */
 const delivered = object({ values: optional(deviceValues), logins: optional(registryLogins) });
 
-function entryAt(token: string, value: Uint8Array): DesiredStateEntry {
+function readEntry(value: Uint8Array): DesiredStateEntry {
   const document = parseJson(value, { maxBytes: DESIRED_STATE_MAX_BYTES });
   const entry = desiredEntry(document, "");
-  if (entry.deploymentId === token) {
-    return { ...entry, ...accepts(delivered, document) && delivered(document, ""), workload: readWorkload(document) };
+  return { ...entry, ...accepts(delivered, document) && delivered(document, ""), workload: readWorkload(document) };
+}
+
+/** Decodes entries whose keys are unknown, and leaves out the unreadable ones. The result is keyed by deployment id. */
+export function readEntries(values: readonly Uint8Array[]): Map<string, DesiredStateEntry> {
+  const entries = new Map<string, DesiredStateEntry>();
+  for (const value of values) {
+    try {
+      const entry = readEntry(value);
+      entries.set(entry.deploymentId, entry);
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+    }
   }
+  return entries;
+}
+
+function entryAt(token: string, value: Uint8Array): DesiredStateEntry {
+  const entry = readEntry(value);
+  if (entry.deploymentId === token) return entry;
   throw new FleetError(`deploymentId: is ${entry.deploymentId}, the key says ${token}`, {
     code: "E_DECODE",
     failureClass: "policy",

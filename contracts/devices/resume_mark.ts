@@ -11,8 +11,8 @@
  * 1. It reads the mark after each acknowledgement of its count, and saves {@link withResumes} together with that count.
  *    Every snapshot with a lower count then has a mark that the device knows.
  * 2. When it finds a lower count on the server, it reads the mark, and carries on only if {@link isNewResume}.
- * 3. When a new mark frees it, it forgets the acknowledged count in the write that saves the mark. It then lists its
- *    keys again, because the buckets were emptied without a notice.
+ * 3. When a new mark frees it, it counts on, so that the next acknowledgement saves the mark. It also lists its keys
+ *    again, because the buckets were emptied without a notice.
  *
  * @module
  */

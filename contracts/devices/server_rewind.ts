@@ -23,7 +23,7 @@ export interface AcknowledgedInfo extends StoredInfo {
  * Whether the server's device info is older than one that the server has acknowledged. Unless a resume has happened
  * since (see `isNewResume`), the device must then accept nothing from that server.
  *
- * @param stored Null if the server has none. That proves nothing, and such a server has nothing old to offer either
+ * @param stored Null if the server has none. That proves nothing, because the device may have been deleted
  * @param acknowledged Undefined on a new device
  */
 export function hasServerGoneBack(stored: StoredInfo | null, acknowledged: AcknowledgedInfo | undefined): boolean {

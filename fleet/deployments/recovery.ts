@@ -7,7 +7,7 @@
  * as old as the backup: it could say v1 while the device runs v2. Storing an entry for v1 would downgrade the device.
  *
  * Even an online device can have such an old report. An agent sends its heartbeat before it corrects its reports, and a
- * restarted agent reports nothing until it has an entry.
+ * restarted agent may report nothing until it has an entry.
  *
  * @module
  */

@@ -27,6 +27,7 @@ import {
   type DesiredSnapshot,
   type DesiredState,
   NO_DESIRED_STATE,
+  readEntries,
   readSnapshot,
 } from "../desired_state.ts";
 import { EntryCache, type EntryFolder } from "./entry_cache.ts";
@@ -58,10 +59,9 @@ function stampOf({ revision, receivedAtMs }: BusEntry): string {
   return `${revision}@${receivedAtMs}`;
 }
 
-/** Identifies the content of a device's entries, without the generation document. Undefined if there are none. */
-function entriesDigest(deviceId: string, values: readonly BusEntry[]): string | undefined {
-  const entries = values.filter(({ key }) => key !== generationKey(deviceId));
-  return entries.length === 0 ? undefined : sha256Hex(entries.map(({ value }) => sha256Hex(value)).sort().join());
+/** Identifies the content of a device's entries, without the generation document. */
+function entryDigests(deviceId: string, values: readonly BusEntry[]): string[] {
+  return values.filter(({ key }) => key !== generationKey(deviceId)).map(({ value }) => sha256Hex(value)).sort();
 }
 
 export class DesiredStateFollower {
@@ -112,9 +112,12 @@ export class DesiredStateFollower {
   async take(): Promise<DesiredChange | undefined> {
     const { blockers, deviceId, guard = NO_GUARD, log } = this.#options;
     const admission = await guard.admit();
-    if (admission === null) return undefined;
+    if (admission === null) {
+      if (this.#current === NO_DESIRED_STATE) await this.#recall(guard.acceptedEntries);
+      return undefined;
+    }
     const values = await this.#readEntries();
-    await admission.accept({ desiredState: entriesDigest(deviceId, values) });
+    await admission.accept({ entries: entryDigests(deviceId, values) });
     try {
       const snapshot = readSnapshot(deviceId, values);
       const change = applySnapshot(this.#current, snapshot);
@@ -128,6 +131,17 @@ export class DesiredStateFollower {
       log.state("desired-state", "cannot apply the desired state", { error: errorText(error) }, "error");
       return undefined;
     }
+  }
+
+  /**
+   * Takes the entries that the agent had accepted before its restart from the cache. The device then reports what it
+   * runs, which the preview of `fleetctl nats resume` needs. The cache may lack some, so the agent removes nothing.
+   */
+  async #recall(digests: readonly string[]): Promise<void> {
+    const values = await this.#cache.valuesWith(digests);
+    if (this.#current !== NO_DESIRED_STATE) return;
+    this.#current = { ...NO_DESIRED_STATE, entries: readEntries(values) };
+    this.#options.onChange?.();
   }
 
   /**

@@ -9,6 +9,7 @@ import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { DEVICE_ID, STARTED_AT, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { Blockers } from "../../reporting/heartbeat.ts";
+import { NO_GUARD, type Order } from "../../reporting/rewind_guard.ts";
 import { DesiredStateFollower } from "./desired_state_follower.ts";
 
 class Fixture {
@@ -16,6 +17,7 @@ class Fixture {
   readonly broker = new MemoryBroker(() => this.clock.nowMs());
   readonly bus = this.broker.connect();
   readonly blockers = new Blockers();
+  readonly fileSystem = new MemoryFileSystem();
   readonly ending = new AbortController();
   /** The keys whose values have been read. */
   readonly downloads: string[] = [];
@@ -28,7 +30,7 @@ class Fixture {
     await this.bus.ensureBuckets(BUCKET_SPECS, 1, 1);
   }
 
-  async follower(): Promise<DesiredStateFollower> {
+  async follower(guard = NO_GUARD): Promise<DesiredStateFollower> {
     const bucket = await this.bus.bucket(BUCKETS.desiredState);
     const [last, withoutValues] = [bucket.last?.bind(bucket), bucket.withoutValues?.bind(bucket)];
     assert(last !== undefined && withoutValues !== undefined);
@@ -48,8 +50,9 @@ class Fixture {
     return new DesiredStateFollower({
       deviceId: DEVICE_ID,
       bucket,
-      folder: { fileSystem: new MemoryFileSystem(), directory: "/desired-state" },
+      folder: { fileSystem: this.fileSystem, directory: "/desired-state" },
       blockers: this.blockers,
+      guard,
       clock: this.clock,
       log: silentLogger,
       onProgress: () => {},
@@ -215,3 +218,19 @@ Deno.test("DesiredStateFollower repeats a snapshot from a lagging replica, but n
     await fixture.clock.advance(600_000);
     assertEquals([fixture.snapshots, entryDigits()], [snapshots, "1"]);
   }));
+
+Deno.test("an agent that restarts while the server is behind keeps the entries that it has accepted, and no others", async () => {
+  const fixture = new Fixture();
+  await fixture.prepare();
+  let acceptedEntries: string[] = [];
+  const accept = async (order: Order) => void (acceptedEntries = "entries" in order ? order.entries : []);
+  await fixture.desire(1);
+  await (await fixture.follower({ ...NO_GUARD, admit: () => Promise.resolve({ accept }) })).take();
+  // The cache also holds what was downloaded, but never accepted.
+  await fixture.desire(2);
+  await (await fixture.follower()).take();
+
+  const restarted = await fixture.follower({ acceptedEntries, admit: () => Promise.resolve(null) });
+  await restarted.take();
+  assertEquals([[...restarted.current.entries.keys()], restarted.current.whole], [[uuidOf(1)], false]);
+});

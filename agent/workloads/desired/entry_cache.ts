@@ -97,14 +97,32 @@ export class EntryCache {
     });
   }
 
-  async #load(key: string, wanted: Position): Promise<BusEntry | null> {
+  /** Returns the values on disk that have one of these digests, whatever NATS has now. */
+  valuesWith(digests: readonly string[]): Promise<Uint8Array[]> {
     const { directory, fileSystem } = this.#options;
-    const path = `${directory}/${fileName(key, wanted)}`;
+    return this.#jobs.runExclusive(async () => {
+      const values: Uint8Array[] = [];
+      for (const name of await this.#tryOnDisk(() => fileSystem.list(directory)) ?? []) {
+        const value = await this.#readFile(name);
+        if (value !== null && digests.includes(sha256Hex(value))) values.push(value);
+      }
+      return values;
+    });
+  }
+
+  async #load(key: string, wanted: Position): Promise<BusEntry | null> {
+    const value = await this.#readFile(fileName(key, wanted));
+    return value && { key, value, revision: wanted.revision, receivedAtMs: wanted.receivedAtMs, deleted: false };
+  }
+
+  /** Returns the value in a file. Null if the file is missing or damaged. */
+  async #readFile(name: string): Promise<Uint8Array | null> {
+    const { directory, fileSystem } = this.#options;
+    const path = `${directory}/${name}`;
     const bytes = await this.#tryOnDisk(() => fileSystem.readFile(path, DIGEST_LINE_BYTES + DESIRED_STATE_MAX_BYTES));
     if (bytes === null) return null;
     const value = bytes.subarray(DIGEST_LINE_BYTES);
-    if (new TextDecoder().decode(bytes.subarray(0, DIGEST_LINE_BYTES)) !== digestLine(value)) return null;
-    return { key, value, revision: wanted.revision, receivedAtMs: wanted.receivedAtMs, deleted: false };
+    return new TextDecoder().decode(bytes.subarray(0, DIGEST_LINE_BYTES)) === digestLine(value) ? value : null;
   }
 
   async #download(key: string, known: Position = START): Promise<BusEntry | null> {
