@@ -50,6 +50,16 @@ export function isBlockedBy(
   return blockedBy?.includes(cause) ?? blockedMessage(blocked, cause) !== undefined;
 }
 
+/** Takes one cause out of an agent's `blocked` and `blockedBy`. A field that is left empty becomes undefined. */
+export function withoutCause(
+  { blocked = "", blockedBy = [] }: { readonly blocked?: string; readonly blockedBy?: readonly string[] },
+  cause: BlockedCause,
+): { readonly blocked: string | undefined; readonly blockedBy: readonly string[] | undefined } {
+  const messages = blocked.split(CAUSE_SEPARATOR_REGEXP).filter((entry) => !entry.startsWith(`${cause}: `));
+  const causes = blockedBy.filter((one) => one !== cause);
+  return { blocked: messages.join("; ") || undefined, blockedBy: causes.length > 0 ? causes : undefined };
+}
+
 /** The reasons for which a device puts off an upgrade or task, as given in a heartbeat's `deferred`. */
 export const DEFER_REASONS = [
   "AgentNotReady",

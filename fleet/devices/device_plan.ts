@@ -7,6 +7,7 @@ import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceInfo } from "../../contracts/devices/device.ts";
+import { isBlockedBy, withoutCause } from "../../contracts/devices/device_blockers.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { soonest } from "../../lib/async.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/transport/clear_login.ts";
@@ -64,6 +65,8 @@ export interface DeviceFacts {
   readonly watchedSinceMs: number | null;
   /** When the NATS server's clock jumped, if it has done so since the last heartbeat. */
   readonly steppedAtMs?: number | undefined;
+  /** When `fleetctl nats resume` last ran. */
+  readonly resumedAtMs?: number | undefined;
   readonly device: Device;
   readonly info: InfoReport | null;
   readonly heartbeat: HeartbeatReport | null;
@@ -197,7 +200,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     sharedIdSince,
     conditions: deviceConditions(facts, desired, { sharedIdSince, hold, damage, isReplaced: replacedAtMs !== null }),
   });
-  const withPast = withAbsences(previous, withEarlierFailures(reported, previous, release));
+  const withPast = withAbsences(previous, withEarlierFailures(freedByResume(reported, facts), previous, release));
   const withHealth = withApplications(withPast, previous, facts.workloadHealth, nowMs);
   const status = withMetered(withEarlierAgents(withGoodBinaries(withHealth, previous), previous), facts);
   const isNewDamage = damage !== undefined && conditionOf(device, "AgentDamaged") === undefined;
@@ -359,4 +362,10 @@ function deviceConditions(
     });
   }
   return conditions;
+}
+
+/** Drops the report that the server has gone back if a resume has followed it. An offline device cannot take it back. */
+function freedByResume(status: DeviceStatus, { heartbeat, resumedAtMs = 0 }: DeviceFacts): DeviceStatus {
+  const isFreed = isBlockedBy(status, "server-went-back") && (heartbeat?.receivedAtMs ?? 0) < resumedAtMs;
+  return isFreed ? defined({ ...status, ...withoutCause(status, "server-went-back") }) : status;
 }

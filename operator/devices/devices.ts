@@ -13,6 +13,8 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { errorText } from "../../contracts/core/errors.ts";
 import { bounded, deviceId } from "../../contracts/core/formats.ts";
+import { isBlockedBy } from "../../contracts/devices/device_blockers.ts";
+import { readResumeTimeMs } from "../../fleet/access/resume_record.ts";
 import { cutsLongStops } from "../../fleet/deployments/cut_stops.ts";
 import { deviceFault } from "../../fleet/deployments/health.ts";
 import { steppedAtMs } from "../../fleet/liveness/clock_step.ts";
@@ -104,6 +106,8 @@ export class Devices implements DeviceAccess {
    * so that the loss does not make devices look offline.
    */
   #heartbeatsLostAtMs = 0;
+  /** When the last resume ran, or 0. It is read at most once, because a resume restarts the controllers. */
+  #resumedAtMs: number | undefined;
 
   constructor(context: DevicesContext) {
     const { clock, fleet, inform, queue, statusWriteIntervalMs, store } = this.#context = context;
@@ -247,6 +251,10 @@ export class Devices implements DeviceAccess {
     if (record === undefined || record.deviceProblem !== null) return null;
     let device = record.device ?? await this.#create(record);
     if (device === null) return null;
+    const reports = [record.documents[BUCKETS.deviceInfo], record.documents[BUCKETS.deviceHeartbeat]];
+    if (reports.some((report) => isBlockedBy(report?.value ?? {}, "server-went-back"))) {
+      this.#resumedAtMs ??= await readResumeTimeMs(await this.#context.bucket(BUCKETS.taskHistory)) ?? 0;
+    }
     const groups = await this.#readGroups(device);
     this.#unseen.delete(id);
     this.#stepMarker.checkHeartbeat(record.documents[BUCKETS.deviceHeartbeat], bounds.staleAfterMs);
@@ -327,6 +335,7 @@ export class Devices implements DeviceAccess {
     const facts: DeviceFacts = {
       nowMs: time.nowMs(),
       watchedSinceMs: watchedSinceMs === null ? null : Math.max(watchedSinceMs, this.#heartbeatsLostAtMs),
+      resumedAtMs: this.#resumedAtMs,
       device,
       info: documents[BUCKETS.deviceInfo]?.value ?? null,
       // Pass on the arrival time even if the heartbeat is malformed, because it still shows that the device is alive.

@@ -117,10 +117,8 @@ Deno.test("a server that has gone back is urgent, with the restore's checklist, 
   for (const text of ["1 device: till", "Revocations of join tokens", "removed administrators"]) {
     assertStringIncludes(out, text);
   }
-  // A device that is off cannot take its report back after the resume.
-  assertEquals((await codesOf(await fleetWith({ status: { ...blocked, liveness: "Stale" } }))).findings, [
-    "DevicesSilent",
-  ]);
+  const offline = await codesOf(await fleetWith({ status: { ...blocked, liveness: "Stale" } }));
+  assertEquals(offline.findings, ["ServerWentBack", "DevicesSilent"]);
 });
 
 Deno.test("describe points to the Podman socket of the agent's user, not to that of the system", async () => {

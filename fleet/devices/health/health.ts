@@ -199,7 +199,7 @@ function listProblemSigns(device: Device, status: DeviceStatus): ProblemSign[] {
   const namesNoUpdater = status.agentVersion !== undefined && status.updaterVersion === undefined;
   const hasNoUpdater = isReady ? namesNoUpdater : step === "updater" && blocked !== undefined;
   const taken = status.diskUse && diskUseText(status.diskUse);
-  // An offline device's warnings about its disk, memory, heat or server may be long out of date.
+  // An offline device's warnings about its disk, memory or heat may be long out of date.
   const isOffline = isSilent(status);
   // Every upgrade starts an agent, so an agent that is not ready yet is normal during an upgrade.
   const isStarting = blocked === undefined && isOpen(status.upgrade?.phase);
@@ -216,7 +216,7 @@ function listProblemSigns(device: Device, status: DeviceStatus): ProblemSign[] {
     ),
     problemIf(restartingSince, "AgentsRestarting", undefined, restartingSince),
     excusedIf(hasNoUpdater, problemIf(isReady && blocked !== undefined && !onlyAwaitsResume, "AgentsBlocked", blocked)),
-    excusedIf(isOffline, problemIf(isBlockedBy(status, "server-went-back"), "ServerWentBack")),
+    problemIf(isBlockedBy(status, "server-went-back"), "ServerWentBack"),
     problemIf(status.clockWrong, "ClocksWrong"),
     excusedIf(isOffline, problemIf(status.diskNearlyFull && !fullDisks?.length, "DisksNearlyFull", taken)),
     excusedIf(isOffline, problemIf(status.memoryLow, "MemoryLow")),
