@@ -33,6 +33,7 @@ interface Situation {
   /** Supplies the secrets and labels that the device should get. If undefined, changes to them are not predicted. */
   readonly source: ValueSource | undefined;
   readonly restoredAt: string | undefined;
+  readonly restoredFrom?: "backup" | "snapshot" | undefined;
   /** True if the device might not have reported since a backup was restored, so that its known state could be stale. */
   readonly isUnconfirmed: boolean;
 }
@@ -69,7 +70,7 @@ function runsWorkload({ generation = 0, spec, version }: RunningDeployment, want
 function workloadEffect(
   running: RunningDeployment,
   wanted: FleetDeployment,
-  { restoredAt }: Situation,
+  { restoredAt, restoredFrom = "backup" }: Situation,
 ): ContainerEffect[] {
   if (runsWorkload(running, wanted)) return [];
   const { metadata: { name }, spec, status } = wanted;
@@ -78,7 +79,7 @@ function workloadEffect(
   // they came from the backup, because the operator writes no status between a restore and `fleetctl nats resume`.
   const isFromBackup = restoredAt !== undefined && status?.rollout?.identity === deploymentChange(wanted).identity;
   if (isFromBackup && (running.generation ?? 0) > workloadGenerationOf(wanted)) {
-    return [{ verb: "revert", object: `deployment/${name} to the backup's older version${images}` }];
+    return [{ verb: "revert", object: `deployment/${name} to the ${restoredFrom}'s older version${images}` }];
   }
   return [{ verb: "replace", object: `the containers of deployment/${name}${images}` }];
 }
@@ -98,7 +99,7 @@ function imageChangeText(from: readonly string[], to: readonly string[]): string
 function valuesEffect(
   running: RunningDeployment,
   wanted: FleetDeployment,
-  { restoredAt, source }: Situation,
+  { restoredAt, restoredFrom = "backup", source }: Situation,
 ): ContainerEffect[] {
   const { metadata: { name }, spec: { podmanV0 } } = wanted;
   if (source === undefined || restoredAt === undefined || areLatestValues(running.values, podmanV0, source)) return [];
@@ -118,7 +119,7 @@ function valuesEffect(
     // the restore.
     const isCertain = isSameWorkload && secrets.every(isFromBackup);
     const condition = isCertain ? "" : ", if it has changed since,";
-    return [{ verb: "revert", object: `${restored} of deployment/${name} to the backup's value${condition}` }];
+    return [{ verb: "revert", object: `${restored} of deployment/${name} to the ${restoredFrom}'s value${condition}` }];
   }
   if (!isSameWorkload) return [];
   return [{

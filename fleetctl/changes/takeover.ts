@@ -37,6 +37,8 @@ export interface Takeover {
    * desired state.
    */
   readonly restoredAt?: string | undefined;
+  /** What the preview calls the restored data. Default `backup`. */
+  readonly restoredFrom?: "backup" | "snapshot" | undefined;
   readonly reports: ReadonlyMap<string, DeviceReport>;
   /** The devices whose container reports may still be the old ones from the backup. */
   readonly unconfirmed: ReadonlySet<string>;
@@ -99,7 +101,7 @@ export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
     const awaitsGroups = mayBeLost && running.size > 0 && isAsRegistered(device);
     if (awaitsGroups) running.clear();
     const source = catalog && sourceOf(device, grantedGroups(device), catalog);
-    const situation = { source, restoredAt, isUnconfirmed: unconfirmed.has(id) };
+    const situation = { source, restoredAt, restoredFrom: takeover.restoredFrom, isUnconfirmed: unconfirmed.has(id) };
     const containers = [...new Set([...will.deployments.keys(), ...running.keys()])]
       .filter((name) => known.has(name) && obstacle({ device, will }, name) === undefined)
       .flatMap((name) => containerEffects(name, running.get(name), will.deployments.get(name), situation));

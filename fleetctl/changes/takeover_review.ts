@@ -26,10 +26,12 @@ import { type DeviceEffects, type Takeover, takeoverEffects } from "./takeover.t
 import { earlyFailure, previewRun } from "./task_preview.ts";
 import { readCatalog } from "./unset_secrets.ts";
 
-export type Handover = Pick<Takeover, "before" | "after" | "deleted" | "deletedDevices" | "restoredAt"> & {
-  /** The running tasks that the command is about to stop. */
-  readonly stoppedTasks?: readonly TaskRun[];
-};
+export type Handover =
+  & Pick<Takeover, "before" | "after" | "deleted" | "deletedDevices" | "restoredAt" | "restoredFrom">
+  & {
+    /** The running tasks that the command is about to stop. */
+    readonly stoppedTasks?: readonly TaskRun[];
+  };
 
 /**
  * Writes the preview to standard error, and asks for confirmation. Without a terminal, the command goes ahead
@@ -93,7 +95,7 @@ function requireListing<T>({ found, problem }: Listing<T>): T {
 }
 
 export async function previewTakeover(fleet: FleetAccess, handover: Handover): Promise<TakeoverPreview> {
-  const { restoredAt, stoppedTasks = [] } = handover;
+  const { restoredAt, restoredFrom = "backup", stoppedTasks = [] } = handover;
   const nowMs = fleet.nowMs();
   const reports = requireListing(await fleet.deviceReports());
   const { restarted, silent, unchanged } = await withoutFreshReports(fleet, reports, restoredAt);
@@ -123,10 +125,10 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   } else {
     for (const name of new Set(devices.flatMap(({ missing }) => missing))) {
       const running = devices.filter(({ missing }) => missing.includes(name));
-      remark(running, `deployment/${name} is not in the backup, and may be removed unless you apply it`);
+      remark(running, `deployment/${name} is not in the ${restoredFrom}, and may be removed unless you apply it`);
     }
     const among = (ids: ReadonlySet<string>) => devices.filter((one) => ids.has(idOf(one)));
-    const doubt = "so their state may differ from what the backup shows";
+    const doubt = `so their state may differ from what the ${restoredFrom} shows`;
     remark(among(silent), `silent since the restore, ${doubt}`);
     const withContainers = among(restarted).filter((one) => reports.get(idOf(one))?.deployments.length);
     remark(withContainers, `back without a report on their containers, ${doubt}`);
@@ -172,8 +174,8 @@ async function withoutFreshReports(
   const old = [...reports].filter(([, { deployments }]) => !deployments.some((one) => isFresh(one.receivedAtMs)));
   const { found: heard } = await fleet.heartbeatTimes(old.map(([id]) => id));
   for (const [id, { receivedAtMs }] of old) {
-    // An agent publishes its device info when it starts, so fresh info is taken as a restart. A restarted agent reports
-    // on containers only after it has received their desired state again.
+    // An agent publishes its device info when it starts, so fresh info is taken as a restart. A restarted agent may
+    // not report on containers until it has received their desired state again.
     if (isFresh(receivedAtMs)) found.restarted.add(id);
     // A reconnecting agent resends only the reports that have changed. So if it has sent a heartbeat but no report,
     // assume that its old reports are still right.

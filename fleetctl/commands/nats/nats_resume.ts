@@ -6,7 +6,6 @@
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";
-import type { TaskRun } from "../../../contracts/tasks/task_run.ts";
 import { NatsBucketSpace } from "../../../lib/bus/admin/bucket_space.ts";
 import {
   endRestoreHold,
@@ -21,22 +20,35 @@ import { readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
 import type { ChangeOptions } from "../../changes/question.ts";
 import { deletedNames, type Handover, previewTakeover, reviewTakeover } from "../../changes/takeover_review.ts";
 import { isWatched, requireWholeData } from "../../nats/backup/backup.ts";
-import { emptyFollowedBuckets, readSnapshotSigns, releaseFleet, tasksToStop } from "../../nats/backup/resume.ts";
+import { emptyFollowedBuckets, readRewindReportTime, releaseFleet, tasksToStop } from "../../nats/backup/resume.ts";
 import { note, withProgress } from "../../render/terminal.ts";
 import { type CommandRunner, requireActiveStore } from "../../runner.ts";
 
 /** How long the operators get to stop, in ms. One of 0.5.0 looks for a hold only once a minute. */
 const OPERATORS_STOP_MS = 90_000;
 const OPERATORS_POLL_MS = 200;
+/** How much earlier than its report of a snapshot a device's corrected container reports can arrive, in ms. */
+const REPORTS_AHEAD_MS = 5_000;
+
+const NO_REPORT = "no device reports that the server has gone back";
 
 export async function resumeCommand(core: BusCore, options: ChangeOptions, runner: CommandRunner): Promise<void> {
   const { terminal } = runner.world;
   await requireWholeData(core, "resume");
-  const isAfterSnapshot = await readRestoreHold(core) !== "restored";
-  const forgotten = isAfterSnapshot
+  const hold = await readRestoreHold(core);
+  const isAfterSnapshot = hold !== "restored";
+  const forgotten: Forgotten = isAfterSnapshot
     ? await examineServer(core, runner)
-    : { restoredAt: await restoreHoldSince(core), stoppedTasks: [] };
-  await reviewTakeover("Resume", options, terminal, () => preview(core, forgotten, runner));
+    : { restoredAt: await restoreHoldSince(core) };
+  const seemsHealthy = hold === "none" && forgotten.restoredAt === undefined;
+  if (seemsHealthy && !options.dryRun && !options.yes && !terminal.canAsk) {
+    return await terminal.out(`There is no restore hold, and ${NO_REPORT}. After a snapshot, add --yes\n`);
+  }
+  await reviewTakeover("Resume", options, terminal, async () => {
+    const { lines, total } = await preview(core, forgotten, runner);
+    const doubt = `${NO_REPORT}; if it has, the effect on offline devices and agents older than 0.6.0 is unknown`;
+    return { total, lines: seemsHealthy ? [...lines, doubt] : lines };
+  });
   if (options.dryRun) {
     return await terminal.out(`${isAfterSnapshot ? "Nothing has changed" : "The restore hold stays"} (dry run)\n`);
   }
@@ -49,14 +61,16 @@ export async function resumeCommand(core: BusCore, options: ChangeOptions, runne
   await terminal.out("The operators resume within seconds\n");
 }
 
-type Forgotten = Pick<Handover, "restoredAt"> & { readonly stoppedTasks: readonly TaskRun[] };
+type Forgotten = Pick<Handover, "restoredAt" | "restoredFrom" | "stoppedTasks">;
 
 /** Finds out whether and when the server has gone back to a snapshot, and which tasks must therefore stop. */
 async function examineServer(core: BusCore, runner: CommandRunner): Promise<Forgotten> {
   using fleet = await runner.fleetOn(core);
   requireActiveStore(fleet, "read the resources");
-  const { evidence, noticedAt } = await readSnapshotSigns(new NatsBus(core), fleet);
-  return { restoredAt: noticedAt, stoppedTasks: tasksToStop(await fleet.store.list("TaskRun"), evidence) };
+  const reportedAt = await readRewindReportTime(new NatsBus(core));
+  const restoredAt = reportedAt && new Date(Date.parse(reportedAt) - REPORTS_AHEAD_MS).toISOString();
+  const [runs, schedules] = [await fleet.store.list("TaskRun"), await fleet.store.list("TaskSchedule")];
+  return { restoredAt, restoredFrom: "snapshot", stoppedTasks: tasksToStop(runs, schedules, restoredAt !== undefined) };
 }
 
 /** Stops the operators with a hold, so that none writes from its memory, and empties what devices follow. */
@@ -80,7 +94,7 @@ async function emptyUnderHold(core: BusCore, runner: CommandRunner): Promise<voi
       }
       mayTakeBack = false;
       // Look again, because a schedule may have started a task while the user read the preview.
-      const { stoppedTasks } = await examineServer(core, runner);
+      const { stoppedTasks = [] } = await examineServer(core, runner);
       await emptyFollowedBuckets(new NatsBus(core), new NatsBucketSpace(core), stoppedTasks);
     } while (await isOperatorActive());
   });

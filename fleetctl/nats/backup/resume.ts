@@ -8,63 +8,47 @@ import { BUCKETS, documentMaxBytes, runKey } from "../../../contracts/buckets.ts
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { deviceInfo } from "../../../contracts/devices/device.ts";
 import type { TaskRun } from "../../../contracts/tasks/task_run.ts";
-import { SCHEDULE_UID_LABEL } from "../../../contracts/tasks/task_schedule.ts";
+import type { TaskSchedule } from "../../../contracts/tasks/task_schedule.ts";
 import { readActiveStore } from "../../../fleet/access/open_store.ts";
 import { readResumeTimeMs, recordResume } from "../../../fleet/access/resume_record.ts";
 import { leaveResumeMark } from "../../../fleet/access/server_settings.ts";
-import { staleAtMs } from "../../../fleet/liveness/liveness.ts";
-import { decodeEntry, type FleetAccess, reportedValue } from "../../../fleet/ports/fleet_access.ts";
+import { decodeEntry, reportedValue } from "../../../fleet/ports/fleet_access.ts";
 import { EMBEDDED_STORE } from "../../../fleet/ports/resource_store.ts";
 import { recordRestore } from "../../../fleet/schedules/past_ticks.ts";
+import { openRunName } from "../../../fleet/schedules/schedule_plan.ts";
 import { isFollowed } from "../../../lib/bus/buckets/republish.ts";
 import type { BucketSpace, Bus } from "../../../lib/bus/port.ts";
 
-/** What the devices show about a server that has no restore hold. */
-export type SnapshotEvidence =
-  /** A device reports that the server has gone back. */
-  | "reported"
-  /** Devices are online, and none reports that. */
-  | "none"
-  /** No device is online. */
-  | "unknown";
+/** A schedule starts a task within seconds of its tick, unless the server was down or had forgotten the tick. In ms. */
+const LATE_START_MS = 30_000;
 
-interface SnapshotSigns {
-  readonly evidence: SnapshotEvidence;
-  /** From when on the devices' reports are newer than the snapshot. Undefined if nothing points to a snapshot. */
-  readonly noticedAt: string | undefined;
-}
-
-export async function readSnapshotSigns(
-  bus: Bus,
-  fleet: Pick<FleetAccess, "heartbeatTimes" | "nowMs">,
-): Promise<SnapshotSigns> {
-  const reportedAtMs = new Map<string, number | undefined>();
-  await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
-    const info = reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)));
-    reportedAtMs.set(entry.key, info?.serverWentBack ? entry.receivedAtMs : undefined);
-  });
-  const { found: heard } = await fleet.heartbeatTimes([...reportedAtMs.keys()]);
-  const nowMs = fleet.nowMs();
-  const isOnline = (id: string) => nowMs <= staleAtMs(heard.get(id) ?? { atMs: 0 });
+/** When a device first reported that the server has gone back. Undefined if none has since the last resume. */
+export async function readRewindReportTime(bus: Bus): Promise<string | undefined> {
+  // A device takes back its report only when it has learned of a resume, which can take long if it is offline.
   const resumedAtMs = await readResumeTimeMs(await bus.bucket(BUCKETS.taskHistory)) ?? 0;
   let firstMs = Infinity;
-  for (const [id, atMs] of reportedAtMs) {
-    // A device that was off during an earlier resume has not taken back its report yet.
-    if (atMs !== undefined && (atMs > resumedAtMs || isOnline(id))) firstMs = Math.min(firstMs, atMs);
-  }
-  if (firstMs < Infinity) return { evidence: "reported", noticedAt: new Date(firstMs).toISOString() };
-  if (reportedAtMs.keys().some(isOnline)) return { evidence: "none", noticedAt: undefined };
-  return { evidence: "unknown", noticedAt: new Date(nowMs).toISOString() };
+  await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
+    const info = reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)));
+    if (info?.serverWentBack && entry.receivedAtMs > resumedAtMs) firstMs = Math.min(firstMs, entry.receivedAtMs);
+  });
+  return firstMs < Infinity ? new Date(firstMs).toISOString() : undefined;
 }
 
 /**
  * Picks the running tasks that must not go on, because devices may have finished them before the server went back.
- * A schedule starts its forgotten tick again as soon as the server is up, under a new id that no device recognizes.
+ *
+ * Without a device's report, the fleet may be healthy, so only the tasks that a schedule has started late are picked.
+ * A schedule starts a forgotten tick again as soon as the server is up, under a new id that no device recognizes.
  */
-export function tasksToStop(runs: readonly TaskRun[], evidence: SnapshotEvidence): TaskRun[] {
-  const isSuspect = ({ metadata: { labels = {} } }: TaskRun) =>
-    evidence === "reported" || (evidence === "unknown" && SCHEDULE_UID_LABEL in labels);
-  return runs.filter((run) => run.status?.phase === "Running" && isSuspect(run));
+export function tasksToStop(
+  runs: readonly TaskRun[],
+  schedules: readonly TaskSchedule[],
+  isReported: boolean,
+): TaskRun[] {
+  const dueAt = new Map(schedules.map((one) => [openRunName(one), (one.status?.claim ?? one.status?.lastRun)?.dueAt]));
+  const hasStartedLate = ({ metadata: { creationTimestamp, name } }: TaskRun) =>
+    Date.parse(creationTimestamp) - Date.parse(dueAt.get(name) ?? creationTimestamp) > LATE_START_MS;
+  return runs.filter((run) => run.status?.phase === "Running" && (isReported || hasStartedLate(run)));
 }
 
 /**

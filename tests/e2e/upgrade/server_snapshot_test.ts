@@ -13,7 +13,7 @@ import { startControlPlane } from "../../../testing/servers/nats/control_plane.t
 import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
-/** The first stays online, the second restarts before the resume, and the third is off until after it. */
+/** The first stays online, the second restarts before and after it notices, and the third is off until after it. */
 const IDS = ["online", "restarted", "offline"];
 const WAIT_MS = 120_000;
 
@@ -124,8 +124,9 @@ Deno.test("no device goes back when the server returns to a snapshot, before the
   await untilReady("deployment/till");
   const before = await Promise.all(fleet.devices.map(historyOf));
   assertEquals(before.map(({ containers }) => containers.map(({ image }) => image)), IDS.map(() => [imageOf(2)]));
-  await fleet.device("offline").stop();
+  for (const id of ["restarted", "offline"]) await fleet.device(id).stop();
   await copyDisk(`${folder.dir}/snapshot`, `${plane.dir}/data`);
+  fleet.device("restarted").startUpdater();
 
   const status = await untilSaid("status", /gone back in time, according to 2 devices: online, restarted/);
   assertStringIncludes(status, "Revocations of join tokens");
@@ -140,7 +141,8 @@ Deno.test("no device goes back when the server returns to a snapshot, before the
     return info.startedAt !== startedAt && info.step === "ready" && info;
   }, WAIT_MS);
   assert(restarted.serverWentBack);
-  assertStringIncludes((await fleetctl(`${asAdmin(plane)} nats resume --dry-run`)).err, "from 1.2.0 to 1.1.0");
+  const reverted = /revert deployment\/till to the snapshot's older version .* on 2 devices \(online, restarted\)/;
+  assertStringIncludes(await untilSaid("nats resume --dry-run", reverted), "from 1.2.0 to 1.1.0");
 
   await apply(...current);
   await run("nats resume --yes");

@@ -14,9 +14,19 @@ import { asAdmin, fails, fleetctl, succeeds } from "../../../testing/fleetctl/ru
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { startOperator, STEADY_BOUNDS } from "../../../testing/operator/start_operator.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { eventuallyByCommand } from "../../../testing/servers/nats/nats_cluster.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+
+/** Runs a command on a terminal, and answers its question with no. */
+async function declined(line: string) {
+  return await runLine(await MemoryFleet.open(), line, {
+    terminal: Object.assign(new MemoryTerminal(), { answer: false }),
+    openFleet,
+    resolveConnection: (flags) => resolveConnection(flags, () => undefined),
+  });
+}
 
 Deno.test("resume previews and asks first, and no tick from before the restore runs", async () => {
   await using plane = await startControlPlane();
@@ -56,12 +66,7 @@ Deno.test("resume previews and asks first, and no tick from before the restore r
     );
     return true;
   });
-  const declined = await runLine(await MemoryFleet.open(), `${nats} resume`, {
-    terminal: Object.assign(new MemoryTerminal(), { answer: false }),
-    openFleet,
-    resolveConnection: (flags) => resolveConnection(flags, () => undefined),
-  });
-  assertEquals(declined.code, 1);
+  assertEquals((await declined(`${nats} resume`)).code, 1);
   assertEquals(await succeeds(`${nats} resume`), "The operators resume within seconds\n");
 
   await world.operator();
@@ -98,14 +103,16 @@ async function runningFleet() {
   return { ...parts, [Symbol.asyncDispose]: () => owned.disposeAsync() };
 }
 
-Deno.test("a resume on a healthy fleet changes no container and stops no task", async () => {
+Deno.test("a resume on a healthy fleet needs a confirmation, changes no container and stops no task", async () => {
   await using fleet = await runningFleet();
   const { intents, marks, resume, workloads, world } = fleet;
   const before = await world.revision(BUCKETS.desiredState);
   await succeeds(`${resume} --dry-run`);
+  assertStringIncludes(await succeeds(resume), "There is no restore hold");
+  assertEquals((await declined(resume)).code, 1);
   assertEquals([await marks(), await world.revision(BUCKETS.desiredState)], [[], before]);
   for (const count of [1, 2]) {
-    assertEquals(await succeeds(resume), "The operators resume within seconds\n");
+    assertEquals(await succeeds(`${resume} --yes`), "The operators resume within seconds\n");
     assertEquals((await marks()).length, count);
     await world.untilTold("d1", ["web 1"]);
     await waitUntil("the task's intent", async () => (await intents()).length === 1);
@@ -119,6 +126,11 @@ Deno.test("after a snapshot, a resume stops the running tasks, and operators rew
   await using fleet = await runningFleet();
   const { device, intents, operators, resume, world } = fleet;
   await device.publishInfo({ serverWentBack: true });
+  // This device goes offline, and so never takes its report back.
+  const gone = new ScriptedDevice(world.bus, "gone");
+  await gone.publishInfo({ serverWentBack: true });
+  await gone.heartbeat({ blocked: "disk: full; server-went-back: it has", blockedBy: ["disk", "server-went-back"] });
+  await world.until("Device", "gone", ({ status }) => status?.blockedBy?.length === 2);
   const { err } = await fleetctl(`${resume} --dry-run`);
   assertStringIncludes(err, "stop task/patch, which devices may have run already");
   assertFalse(err.includes("continue task"), err);
@@ -129,6 +141,23 @@ Deno.test("after a snapshot, a resume stops the running tasks, and operators rew
   assertGreater((await world.bus.space.extent(BUCKETS.desiredState)).firstRevision, lastRevision);
   await world.until("TaskRun", "patch", ({ status }) => status?.phase === "Failed");
   assertEquals(await intents(), []);
+  const { status } = await world.until("Device", "gone", ({ status }) => status?.blockedBy?.length === 1);
+  assertEquals([status?.blocked, status?.blockedBy], ["disk: full", ["disk"]]);
+});
+
+Deno.test("a resume stops a tick that has started again, although no device reports the snapshot", async () => {
+  await using fleet = await runningFleet();
+  const { resume, world } = fleet;
+  await world.store.delete("TaskRun", "patch");
+  const earlier = new EmbeddedStore(await world.bus.bucket(BUCKETS.resources), { nowMs: () => Date.now() - 3_600_000 });
+  const at = new Date(Date.now() - 60_000).toISOString().slice(11, 16);
+  const spec = { schedule: { daily: { at } }, template: runSpec() };
+  await earlier.create("TaskSchedule", { name: "nightly", labels: {}, spec });
+  const schedule = await world.until("TaskSchedule", "nightly", ({ status }) => status?.lastRun !== undefined);
+  const name = schedule.status?.lastRun?.name ?? "";
+  await world.until("TaskRun", name, ({ status }) => status?.phase === "Running");
+  assertStringIncludes((await fleetctl(`${resume} --yes`)).err, `stop task/${name}`);
+  await world.until("TaskRun", name, ({ status }) => status?.phase === "Failed");
 });
 
 Deno.test("an interrupted resume shows in the status, frees no device, and can be repeated", async () => {
@@ -148,10 +177,10 @@ Deno.test("a move and the mark of a resume leave each other alone", async () => 
   await using fleet = await runningFleet();
   const { marks, plane, resume } = fleet;
   const move = `${asAdmin(plane)} nats move`;
-  await succeeds(resume);
+  await succeeds(`${resume} --yes`);
   assertEquals(await succeeds(move), "There is no move\n");
   await succeeds(`${move} --to ${plane.url}`);
-  await succeeds(resume);
+  await succeeds(`${resume} --yes`);
   assertStringIncludes((await fleetctl(move)).out, `Move to ${plane.url}`);
   await succeeds(`${move} --cancel`);
   assertEquals([await succeeds(move), (await marks()).length], ["There is no move\n", 2]);

@@ -1,5 +1,5 @@
 import { cp } from "node:fs/promises";
-import { assertEquals, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertGreater, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
@@ -144,6 +144,26 @@ test("after a restore of NATS, resume previews what the cluster's resources woul
   assertMatch(err, /nothing new to report.*: 1 device/);
   // Schedules in the cluster still know their ticks, so none is skipped.
   assertEquals(await pastTicksIn(() => world.bus.bucket(BUCKETS.taskHistory)).restoredAt(), undefined);
+});
+
+test("after a snapshot, resume empties what devices follow, and the running operator writes it anew", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const { store, world } = fleet;
+  await using _operator = await fleet.program("cluster");
+  const device = world.device("d1", { capabilities: ["https", "AptFullUpgradeV1"] });
+  await world.groups("d1", ["edge"]);
+  await deploy(fleet, "web", []);
+  await store.create("TaskRun", { name: "patch", labels: {}, spec: runSpec() });
+  await world.until("TaskRun", "patch", ({ status }) => status?.phase === "Running", WAIT_MS);
+  await device.publishInfo({ serverWentBack: true });
+  const { lastRevision } = await world.bus.space.extent(BUCKETS.desiredState);
+  const { code, err } = await fleet.tryFleetctl("nats resume $K");
+  assertEquals(code, 0, err);
+  assertStringIncludes(err, "stop task/patch");
+  await world.untilTold("d1", ["web 1"], WAIT_MS);
+  assertGreater((await world.bus.space.extent(BUCKETS.desiredState)).firstRevision, lastRevision);
+  await world.until("TaskRun", "patch", ({ status }) => status?.phase === "Failed", WAIT_MS);
+  assertEquals(await world.bus.space.keys(BUCKETS.systemUpgradeIntent), []);
 });
 
 test("a deployment or device deleted while the operator was away loses its containers", async (server) => {

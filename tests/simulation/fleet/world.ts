@@ -14,7 +14,7 @@ import type { Finding } from "../../../fleet/status/finding.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import {
   emptyFollowedBuckets,
-  readSnapshotSigns,
+  readRewindReportTime,
   releaseFleet,
   tasksToStop,
 } from "../../../fleetctl/nats/backup/resume.ts";
@@ -245,9 +245,10 @@ export class World implements Surroundings, AsyncDisposable {
   async resume(): Promise<void> {
     const [bus, heldSince] = [this.#bus, new Date(this.nowMs()).toISOString()];
     await this.stopOperators();
-    const { evidence } = await readSnapshotSigns(bus, this.#access());
-    this.note(`resume, with the evidence "${evidence}"`);
-    await emptyFollowedBuckets(bus, bus.space, tasksToStop(await this.store.list("TaskRun"), evidence));
+    const isReported = await readRewindReportTime(bus) !== undefined;
+    this.note(`resume, ${isReported ? "with" : "without"} a device's report`);
+    const [runs, schedules] = [await this.store.list("TaskRun"), await this.store.list("TaskSchedule")];
+    await emptyFollowedBuckets(bus, bus.space, tasksToStop(runs, schedules, isReported));
     for (const name of Object.values(BUCKETS).filter(isFollowed)) {
       // Emptying a bucket tells no listener.
       for (const id of this.machines.keys()) this.#inboxes.delete(`${name} ${id}`);
