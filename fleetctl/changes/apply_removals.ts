@@ -170,7 +170,8 @@ function renamesVolume(inputs: readonly ManifestInput[], fleet: FleetState): boo
   const deployments = byName(ofKind(fleet, "FleetDeployment"));
   return inputs.some((input) => {
     const stored = deployments.get(input.name);
-    return input.kind === "FleetDeployment" && stored !== undefined && exchangedVolumes([stored], [input]).length > 0;
+    if (input.kind !== "FleetDeployment" || stored === undefined) return false;
+    return exchangedVolumes(new Map([[input.name, stored]]), new Map([[input.name, input]])).length > 0;
   });
 }
 

@@ -46,6 +46,7 @@ export function riskyEdits(
 ): RiskyEdit[] {
   const edits = containerEdits(stored, spec.podmanV0);
   return [
+    ...mountEdits(stored, spec.podmanV0).flatMap((edit) => [...filesTurnedFolders(edit), ...hiddenWrites(edit)]),
     ...edits.flatMap(lostCopies),
     ...tooOldTargets(edits, spec, surroundings.devices),
     ...edits.flatMap((edit) => unsetSecrets(edit, spec, surroundings)),
@@ -62,6 +63,40 @@ export function needsSurroundings(stored: PodmanV0 | undefined, wanted: PodmanV0
 
 function containerEdits(stored: PodmanV0 | undefined, { containers }: PodmanV0): ContainerEdit[] {
   return containers.map((will) => ({ was: stored?.containers.find(({ name }) => name === will.name) ?? {}, will }));
+}
+
+/** Pairs each container with its namesake. A new one is paired with each that leaves, because it may be renamed. */
+function mountEdits(stored: PodmanV0 | undefined, { containers }: PodmanV0): ContainerEdit[] {
+  const earlier = stored?.containers ?? [];
+  const leaving = earlier.filter((was) => !containers.some(({ name }) => name === was.name));
+  return containers.flatMap((will) => {
+    const namesake = earlier.find(({ name }) => name === will.name);
+    return (namesake === undefined ? leaving : [namesake]).map((was) => ({ was, will }));
+  });
+}
+
+function writableFiles({ volumes = [] }: ContainerEdit["was"]): Volume[] {
+  return volumes.filter(({ file }) => file !== undefined);
+}
+
+/** Finds the files that become folders. The converter takes a missing path for a folder, unless it has an extension. */
+function filesTurnedFolders({ was, will }: ContainerEdit): RiskyEdit[] {
+  const folders = (will.volumes ?? []).filter(({ checkout, file }) => checkout && file === undefined);
+  if (folders.length === 0) return [];
+  const files = [...writableFiles(was).map(({ target }) => target), ...copiedPaths(was)];
+  return folders.filter(({ target }) => files.includes(target)).map(({ target }) => ({
+    warning: `${will.name}: the file ${target} becomes a folder; if it is from a Compose file, the project may lack ` +
+      "the file, as a fresh clone does if Git ignores it; put it there, and convert again",
+    toConfirm: "a mounted file becomes a folder",
+  }));
+}
+
+/** Finds the writable files that become copies, as when a Compose mount gets `:ro`. */
+function hiddenWrites({ was, will }: ContainerEdit): RiskyEdit[] {
+  return writableFiles(was).filter(({ target }) => copiedPaths(will).includes(target)).map(({ source, target }) => ({
+    warning: `${will.name}: the writable file ${target} becomes a copy of the shipped file, which hides the devices' ` +
+      `edits; they stay in the volume ${source}; to keep using them, mount the file without :ro`,
+  }));
 }
 
 /** The checkouts at paths where the container had none. */
@@ -88,13 +123,17 @@ function copiedPaths(container: ContainerEdit["was"]): string[] {
 
 function lostCopies(edit: ContainerEdit): RiskyEdit[] {
   return newCheckouts(edit).flatMap((volume) => {
-    const paths = replacedCopies(edit, volume);
+    // A copy that becomes a folder has a warning of its own.
+    const paths = replacedCopies(edit, volume).filter((path) => volume.file !== undefined || path !== volume.target);
     if (paths.length === 0) return [];
-    const hides = volume.file === undefined ? `, and new volumes lack the image's files in ${volume.target}` : "";
+    // The stored deployment does not show whether the file was writable before it became a copy.
+    const also = volume.file === undefined
+      ? `new volumes lack the image's files in ${volume.target}`
+      : "a device that has had this checkout before gets its edits from then back, unless the shipped file has changed";
     const warning =
       `${edit.will.name}: the checkout ${volume.source} replaces ${counted(paths.length, "copied file")} ` +
-      `(${someNames(paths)}), so edits on the devices are lost one last time${hides}; copy any edits out first, ` +
-      "with 'fleetctl exec'";
+      `(${someNames(paths)}), so any edits to a copy are lost, unless you fetch them first with 'fleetctl exec'; ` +
+      also;
     return { warning, toConfirm: "copied files become a checkout" };
   });
 }

@@ -15,6 +15,7 @@ const PLAIN: Volume = { type: "named", source: "data", target: "/data" };
 const COPY: Fields = { files: [{ target: "/data/a", content: "" }] };
 const FOLDER: Fields = { volumes: [{ ...PLAIN, checkout }] };
 const FILE: Fields = { volumes: [{ ...PLAIN, target: "/data/a", file: "/a", checkout }] };
+const FOLDER_FOR_FILE: Fields = { volumes: [{ type: "named", source: "folder", target: "/data/a", checkout: {} }] };
 const VARIABLE: Fields = { env: { KEY: "sesame" } };
 const SECRET: Fields = { secrets: [{ name: "door", env: "KEY" }] };
 
@@ -48,7 +49,10 @@ async function apply(fleet: MemoryFleet, fields: Fields, flags = "", world: Para
 Deno.test("apply names a risky edit as its dry run does, and needs --yes for it once", async () => {
   const packed = { packedFiles: packFiles(COPY.files ?? []) };
   const cases: [stored: Fields, wanted: Fields, warning: string, schemas?: number[]][] = [
-    [COPY, FOLDER, "web: the checkout data replaces 1 copied file (/data/a), so edits on the devices are lost", [6]],
+    [COPY, FOLDER, "web: the checkout data replaces 1 copied file (/data/a), so any edits to a copy are lost", [6]],
+    [FILE, FOLDER_FOR_FILE, "web: the file /data/a becomes a folder"],
+    [FILE, { ...FOLDER_FOR_FILE, name: "app" }, "app: the file /data/a becomes a folder"],
+    [COPY, FOLDER_FOR_FILE, "web: the file /data/a becomes a folder"],
     [packed, FILE, "replaces 1 copied file (/data/a)"],
     [COPY, FILE, "too old for a writable file (/data/a) on 2 targets (d5, d6)", [5, 6, 7]],
     [{ volumes: [PLAIN] }, FOLDER, "too old for a checkout (/data) on 1 target (d5)", [5, 6]],
@@ -86,6 +90,22 @@ Deno.test("apply needs no --yes for a new deployment, or for an edit that loses 
   for (const [stored, wanted] of cases) {
     const { code, warnings } = await apply(await fleetWith(stored), wanted);
     assertEquals([code, warnings], [EXIT.ok, []]);
+  }
+});
+
+Deno.test("apply warns that a copy hides the edits of a writable file, and later that they come back", async () => {
+  for (const name of ["web", "app"]) {
+    const fleet = await fleetWith(FILE);
+    const hidden = await apply(fleet, { ...COPY, name });
+    assertEquals([hidden.code, hidden.warnings], [EXIT.ok, [
+      `${name}: the writable file /data/a becomes a copy of the shipped file, which hides the devices' edits; they ` +
+      "stay in the volume data; to keep using them, mount the file without :ro",
+    ]]);
+    assertEquals((await apply(fleet, { ...FILE, name }, "--yes")).warnings, [
+      `${name}: the checkout data replaces 1 copied file (/data/a), so any edits to a copy are lost, unless you fetch ` +
+      "them first with 'fleetctl exec'; a device that has had this checkout before gets its edits from then back, " +
+      "unless the shipped file has changed",
+    ]);
   }
 });
 

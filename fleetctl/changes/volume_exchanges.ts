@@ -19,26 +19,37 @@ export interface VolumeExchange extends VolumePair {
   readonly devices: readonly string[];
 }
 
-type Deployments = Iterable<Pick<FleetDeployment, "spec">>;
+/** Deployments by name. */
+type Deployments = ReadonlyMap<string, Pick<FleetDeployment, "spec">>;
 
 /**
  * Pairs each volume that goes out of use with its replacement. A new volume is the replacement if it has the same
- * container name and mount path.
+ * mount path in the same container. If that container is gone, it may have been renamed, so any container of its
+ * deployment counts.
  */
 export function exchangedVolumes(before: Deployments, after: Deployments): VolumePair[] {
   const [earlier, later] = [namedMounts(before), namedMounts(after)];
   const leaving = earlier.filter(({ source }) => !later.some((mount) => mount.source === source));
   const coming = later.filter(({ source }) => !earlier.some((mount) => mount.source === source));
   return leaving.flatMap((old) => {
-    const successor = coming.find(({ container, target }) => container === old.container && target === old.target);
+    const candidates = coming.filter(({ target }) => target === old.target);
+    const remains = after.get(old.deployment)?.spec.podmanV0.containers.some(({ name }) => name === old.container);
+    const successor = candidates.find(({ container }) => container === old.container) ??
+      candidates.find(({ deployment }) => !remains && deployment === old.deployment);
     return successor === undefined ? [] : [{ from: old.source, to: successor.source }];
   });
 }
 
 function namedMounts(deployments: Deployments) {
-  const containers = [...deployments].flatMap(({ spec }) => spec.podmanV0.containers);
-  return containers.flatMap(({ name, volumes = [] }) =>
-    volumes.filter(({ type }) => type === "named").map(({ source, target }) => ({ container: name, source, target }))
+  return [...deployments].flatMap(([deployment, { spec }]) =>
+    spec.podmanV0.containers.flatMap(({ name: container, volumes = [] }) =>
+      volumes.filter(({ type }) => type === "named").map(({ source, target }) => ({
+        deployment,
+        container,
+        source,
+        target,
+      }))
+    )
   );
 }
 
@@ -47,7 +58,7 @@ export function findVolumeExchanges(changes: readonly OutlookChange[]): VolumeEx
   const found = new Map<string, VolumePair & { ids: Set<string> }>();
   for (const { deployments: { changed, lost }, device, was, will } of changes) {
     if (was === undefined || changed.length + lost.length === 0) continue;
-    for (const pair of exchangedVolumes(was.deployments.values(), will.deployments.values())) {
+    for (const pair of exchangedVolumes(was.deployments, will.deployments)) {
       const key = `${pair.from} ${pair.to}`;
       const exchange = found.get(key) ?? { ...pair, ids: new Set<string>() };
       exchange.ids.add(device.metadata.name);
@@ -65,7 +76,8 @@ export async function warnOfVolumeExchanges(
     await note(
       terminal,
       `warning: the volume ${to} replaces ${from} on ${counted(devices.length, "device")} (${someNames(devices)}), ` +
-        "and no data is copied; both volumes are kept, so use the name of the one that has the data you need",
+        "and no data is copied; both volumes are kept, so use the name of the one that has the data you need; " +
+        "if you have renamed a file or folder that a Compose file mounts, rename it back",
     );
   }
 }

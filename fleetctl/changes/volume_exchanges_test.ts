@@ -4,7 +4,8 @@ import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_f
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 
 const WARNING = "warning: the volume pilot_data replaces till_data on 1 device (a), and no data is copied; " +
-  "both volumes are kept, so use the name of the one that has the data you need";
+  "both volumes are kept, so use the name of the one that has the data you need; if you have renamed a file or " +
+  "folder that a Compose file mounts, rename it back";
 
 function specOf(track: string, source: string, name = "db") {
   const volumes = [{ type: "named" as const, source, target: "/data" }];
@@ -34,6 +35,17 @@ Deno.test("label and apply warn when a device exchanges volumes, also in a dry r
     assertStringIncludes(await notesOf(`apply -f - ${flag}`, moved), WARNING);
     assertStringIncludes(await notesOf(`apply -f - ${flag}`, renamed), WARNING);
   }
+});
+
+Deno.test("apply warns of a new volume in a renamed container, but not in one that joins the old container", async () => {
+  const spec = specOf("stable", "pilot_data", "store");
+  const renamed = { kind: "FleetDeployment", metadata: { name: "till" }, spec };
+  assertStringIncludes(await notesOf("apply -f -", renamed), WARNING);
+  const containers = [...spec.podmanV0.containers, { name: "db", image: "registry.example/db:1" }];
+  assertNotMatch(
+    await notesOf("apply -f -", { ...renamed, spec: { ...spec, podmanV0: { containers } } }),
+    /the volume/,
+  );
 });
 
 Deno.test("nothing warns of volumes if the device keeps its volume, or moves to another application", async () => {
