@@ -10,7 +10,7 @@ import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { procBindWarning } from "../../fleet/deployments/proc_bind.ts";
 import { decodeManifest } from "../manifest/decode_manifest.ts";
 import { isDefault } from "./defaults.ts";
-import { environmentOf, type SecretOptions, type ServiceVariable, variablesOf } from "./environment.ts";
+import { checkSecretKey, environmentOf, type SecretOptions, type ServiceVariable, variablesOf } from "./environment.ts";
 import type { Field } from "./field.ts";
 import { type Finding, isWaived } from "./findings.ts";
 import { EXTENSION_KEY, requireCheckouts, withContainerFields } from "./manifest_fields.ts";
@@ -97,11 +97,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     const warning = procBindWarning(container);
     if (warning !== undefined) services[index]?.get("cap_add").warning(warning);
   }
-  for (const key of options.secret?.keys() ?? []) {
-    const isUsed = variables.some(({ name, service }) => key === name || key === `${service}.${name}`);
-    // A misspelled `--secret` is an error, because the password that it should hide would end up in the manifest.
-    if (!isUsed) root.error(`--secret ${key} matches no variable; correct it, or list the variable under environment`);
-  }
+  for (const key of options.secret?.keys() ?? []) checkSecretKey(key, services, variables, root);
   const passwords = new PrivatePasswords(root, waive);
   await passwords.survey(variables.map(({ value }) => value));
   const decided = await withSecrets(variables, passwords, secretOptions);

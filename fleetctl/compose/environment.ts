@@ -12,7 +12,7 @@ import { markAsPassword, markPasswords } from "./password_patterns.ts";
 import { type SecretFile, secretsAt, secretSource, secretTarget } from "./secret_files.ts";
 import { parseBoolean } from "./units.ts";
 import { textOf, type Value } from "./values.ts";
-import { howToSet, useVariable } from "./variables.ts";
+import { howToSet, referencedNames, useVariable } from "./variables.ts";
 
 export interface SecretOptions {
   readonly group: readonly string[];
@@ -74,6 +74,31 @@ export async function variablesOf(
     field.note("secret", setCommand(secret, group));
     return [{ ...variable, secret }];
   });
+}
+
+/** Refuses a `--secret` that matches no variable, because the password that it should hide would stay in the manifest. */
+export function checkSecretKey(
+  key: string,
+  services: readonly Field[],
+  variables: readonly ServiceVariable[],
+  root: Field,
+): void {
+  const matches = (service: string, name: string) => key === name || key === `${service}.${name}`;
+  if (variables.some(({ name, service }) => matches(service, name))) return;
+  const filled = variables.filter(({ service, value }) =>
+    value.some(({ origin }) => origin !== undefined && !origin.isComposeFile && matches(service, origin.name))
+  );
+  // Without `.env`, no value shows where it would come from.
+  const referring = services.flatMap((service) =>
+    service.get("environment").pairs()
+      .filter(({ written }) => referencedNames(String(written)).some((name) => matches(service.key, name)))
+      .map((field) => ({ service: service.key, name: field.key }))
+  );
+  const users = new Set([...referring, ...filled].map(({ name, service }) => `${service}.${name}`));
+  const cure = users.size === 0
+    ? "correct it, or list the variable under environment"
+    : `pass --secret for each variable that uses it instead: ${[...users].join(", ")}`;
+  root.error(`--secret ${key} matches no variable of a container; ${cure}`);
 }
 
 /** Makes a container's `env` and `secrets` from its service's `secrets`, and from its variables among `variables`. */

@@ -72,10 +72,12 @@ export async function reportLocalData(
 
 /**
  * Refuses a writable single file that is a SQLite database, whose journal would lie beside it in the container and be
- * lost with that. Any other file is checked like those of a folder.
+ * lost with that. Any other file is checked like those of a folder, unless it is empty, and so waits for a device to
+ * fill it. Unlike a folder's file, it cannot drop out of a later conversion unnoticed.
  */
 export async function reportSingleDatabase({ field, shown, source }: LocalPath): Promise<void> {
   const head = await headOf(source);
+  if (head === "" && !await isDatabaseOrJournal(source)) return;
   const isSqlite = head === "" ? /\.(?:db|sqlite3?)$/.test(source) : head?.startsWith(BINARY_SIGNATURES.sqlite[1]);
   if (!isSqlite) {
     return await reportLocalData(

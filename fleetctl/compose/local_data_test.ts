@@ -68,7 +68,8 @@ Deno.test("from-compose ships a database in a folder that is read-only", async (
 });
 
 const NO_GIT = missingProgram("git");
-const GIT_TITLE = `from-compose ships what Git tracks, and notes ignored files${NO_GIT ? ` (skipped: ${NO_GIT})` : ""}`;
+const SKIPPED = NO_GIT ? ` (skipped: ${NO_GIT})` : "";
+const GIT_TITLE = `from-compose ships what Git tracks, and notes ignored files${SKIPPED}`;
 
 Deno.test(GIT_TITLE, { ignore: NO_GIT !== null }, async () => {
   const files = { ".gitignore": "*.db\n*.log", "data/café*.db": SQLITE, "data/run.log": "a", "data/new.ini": "b" };
@@ -81,4 +82,11 @@ Deno.test(GIT_TITLE, { ignore: NO_GIT !== null }, async () => {
   assertEquals(noted(err, "Git ignores"), ["web: ./data/run.log"]);
   const local = { "data/café*.db-wal": "", "data/ignored.db": SQLITE, "data/untracked": SQLITE };
   assertEquals(refused((await convert(project(), { ...files, ...local }, "", track)).err), Object.keys(local));
+});
+
+Deno.test(`an ignored single file gets no note if it is empty${SKIPPED}`, { ignore: NO_GIT !== null }, async () => {
+  const compose = web("volumes: [./acme.json:/acme.json, ./state.json:/state.json, ./data:/data]");
+  const files = { ".gitignore": "*.json", "acme.json": "", "state.json": "{}", "data/empty.json": "" };
+  const { err } = await convert(compose, files, "", async (cwd) => void await runProgram("git", ["init"], { cwd }));
+  assertEquals(noted(err, "Git ignores").join().match(/[\w/.]+\.json/g), ["./state.json", "./data/empty.json"]);
 });

@@ -226,7 +226,8 @@ async function convertLocalMount(mount: Mount, service: Field, context: MountCon
   const info = isHome ? undefined : await statIfPresent(source);
   const isWritten = context.mounts.some((other) => other.source === source && !other.readOnly);
   if (info === undefined && (!isWritten || /[^/]\.[a-z]{2,}$/.test(target))) {
-    return field.loss(`${shown} is not in the project; put it there, or name an absolute path on the device`) ?? {};
+    const cure = isWritten ? "put it there, create it empty if each device should fill it" : "put it there";
+    return field.loss(`${shown} is not in the project; ${cure}, or name an absolute path on the device`) ?? {};
   }
   const secrets = info === undefined ? [] : await secretsAt(source, context.secretFiles);
   const visible = secrets.filter(({ inner }) => !isHidden(inner, hiddenPaths(mount, context)));

@@ -82,3 +82,9 @@ Deno.test("from-compose packs a writable file that would not fit otherwise", asy
   const { checkout = {}, file } = first.volumes?.[1] ?? {};
   assertEquals([file, checkout.files, filesOf(checkout)], ["/a", undefined, [{ target: "/a", content }]]);
 });
+
+Deno.test("from-compose offers to create a missing file empty only if a service may write to it", async () => {
+  const errorOf = async (options: string) => (await convert(web(`volumes: ["./acme.json:/acme.json${options}"]`))).err;
+  assertStringIncludes(await errorOf(""), "put it there, create it empty if each device should fill it, or name");
+  assertStringIncludes(await errorOf(":ro"), "./acme.json is not in the project; put it there, or name");
+});

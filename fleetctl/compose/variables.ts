@@ -61,6 +61,11 @@ export function interpolate(text: string, variables: Variables, origin?: Origin,
   return result;
 }
 
+/** Lists the variables that a text refers to, also in defaults. */
+export function referencedNames(text: string): string[] {
+  return [...text.matchAll(/\$(?:\$|\{?([A-Za-z_]\w*))/g)].flatMap(([, name]) => name ?? []);
+}
+
 /** Looks a variable up, and counts its value towards the project's size limit. */
 export function useVariable(name: string, { budget, get }: Pick<Variables, "budget" | "get">): Value | undefined {
   const value = get(name);

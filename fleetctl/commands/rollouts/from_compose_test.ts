@@ -426,6 +426,24 @@ Deno.test("from-compose prints no manifest if --secret misses its variable", asy
   assertStringIncludes(err, "error: --secret PASWORD matches no variable");
 });
 
+Deno.test("a --secret for a variable of .env names the containers' variables that use it, also without .env", async () => {
+  const compose = web(
+    `environment: ["URL=db://app:$DB_PASSWORD@db", "A=$$DB_PASSWORD", "B=$DB_PASSWORD_2", "ALIAS=$ALIAS"]`,
+    `  db: {image: postgres, environment: {POSTGRES_PASSWORD: "\${DB_PASSWORD:?}"}}`,
+  );
+  const dotEnv = { ".env": "DB_PASSWORD=hunter2\nALIAS=$DB_PASSWORD" };
+  for (
+    const [files, key, users] of [
+      [dotEnv, "DB_PASSWORD", "web.URL, db.POSTGRES_PASSWORD, web.ALIAS"],
+      [{}, "DB_PASSWORD", "web.URL, db.POSTGRES_PASSWORD"],
+      [dotEnv, "db.DB_PASSWORD", "db.POSTGRES_PASSWORD"],
+    ] as const
+  ) {
+    const { code, err } = await convert(compose, files, `--secret ${key}=db`);
+    assertEquals([code, err.match(/for each variable that uses it instead: (.*)/)?.[1]], [EXIT.badDocument, users]);
+  }
+});
+
 Deno.test("from-compose fails on a key that changes the stack, until it is waived", async () => {
   const other = "  db: {image: redis, restart: always}";
   const losses: [keys: string, waiver: string, message: string, rest?: string][] = [
