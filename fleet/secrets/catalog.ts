@@ -73,6 +73,14 @@ export class SecretCatalog {
     return device === undefined ? scopes?.groups.get(group) : scopes?.devices.get(device);
   }
 
+  /** When a secret of this name was last set, undone or deleted for any group or device. 0 if it never was. */
+  editedAtMs(name: string): number {
+    const { devices, groups } = this.#named.get(`secret ${name}`) ?? {};
+    const stamps = [...groups?.values() ?? [], ...devices?.values() ?? []]
+      .flatMap(({ removal, versions }) => versions[0] ?? removal ?? []);
+    return stamps.reduce((latest, { setAt }) => Math.max(latest, Date.parse(setAt)), 0);
+  }
+
   ofVersion(version: string): KnownSecret | undefined {
     return this.#byVersion.get(version);
   }

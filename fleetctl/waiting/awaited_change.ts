@@ -13,8 +13,8 @@ import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { grantedGroups, isPlacedOn, isSamePlacement } from "../../fleet/resources/placement.ts";
 import { type KnownSecret, secretText } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
-import { readCatalog } from "../changes/unset_secrets.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
+import { catalogIn, type Look } from "./stale_status.ts";
 
 type Resource = ResourceOf[ResourceKind];
 
@@ -42,10 +42,11 @@ export function specChange({ metadata }: Resource, given: ManifestInput["spec"])
 }
 
 /** The change that a resource has now. For a deployment, that includes the present values of its secrets. */
-export async function presentChange(resource: Resource, fleet: FleetAccess): Promise<AwaitedChange> {
+export async function presentChange(resource: Resource, look: Look): Promise<AwaitedChange> {
+  const { fleet } = look;
   const change = specChange(resource, resource.spec);
   const names = resource.kind === "FleetDeployment" ? namedBy(resource.spec.podmanV0).secrets : [];
-  const before = names.length === 0 ? undefined : await readCatalog(fleet);
+  const before = names.length === 0 ? undefined : await catalogIn(look);
   if (before === undefined) return change;
   return {
     ...change,

@@ -4,7 +4,7 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { FleetError } from "../../../contracts/core/errors.ts";
+import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../../contracts/resources/resource_identity.ts";
 import { isTerminalRun } from "../../../contracts/tasks/task_run.ts";
@@ -38,21 +38,21 @@ import { parsePath, type Path, valueText } from "../../render/jsonpath.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { type AwaitedChange, presentChange } from "../../waiting/awaited_change.ts";
-import { whyReadyIsStale } from "../../waiting/stale_ready.ts";
+import { type Look, whyBlockIsStale, whyReadyIsStale } from "../../waiting/stale_status.ts";
 import { findResources, isSelected, reportNotFound } from "../listing.ts";
 
 /** Largest `--timeout` of `fleetctl wait`, in s: two weeks, well within what a timer supports. */
 const WAIT_TIMEOUT_MAX_S = 1_209_600;
-/** The pauses after which a stale `Ready` is checked again. Each check reads all devices, so the pauses grow. */
+/** The pauses after which a stale status is checked again. A check may read all devices, so the pauses grow. */
 const RECHECK = { minMs: 250, maxMs: 30_000 };
 
 const HELP = `
 For this command, --timeout limits the whole wait: 90s, 10m, 1h30m or 2d, or 0 to check once.
 By default there is no limit.
 
-Exits with ${EXIT.blocked} as soon as a release or deployment is held, all of its remaining devices have rolled
-back, or a task has failed. Exits with ${EXIT.conflict} if the awaited change is undone or replaced, and with
-${EXIT.unfinished} on a timeout.
+Exits with ${EXIT.blocked} as soon as a release or deployment is held or paused, all of its remaining devices
+have rolled back, or a task has failed. Exits with ${EXIT.conflict} if the awaited change is undone or replaced,
+and with ${EXIT.unfinished} on a timeout.
 
 Examples:
   fleetctl wait release/agent --for condition=Ready --timeout 2h
@@ -207,7 +207,7 @@ class Waiter {
   /** The named resources as they were stored before the watch began. */
   readonly #stored = new Map<string, Resource>();
   readonly #changes = new Map<string, AwaitedChange>();
-  /** The resources whose `Ready` is stale: how many checks in a row have found that, and when the next one is due. */
+  /** The resources whose status is stale: how many checks in a row have found that, and when the next one is due. */
   readonly #stale = new Map<string, { readonly checks: number; readonly dueMs: number }>();
   #hasListed = false;
   #hasPicked = false;
@@ -275,8 +275,8 @@ class Waiter {
    * Returns the change whose status is awaited. A wait that also has goals for the spec, such as a version, is bound to
    * the change that first meets those goals.
    */
-  async #changeOf(resource: Resource): Promise<AwaitedChange | undefined> {
-    const { changeOf = (first) => presentChange(first, this.#context.fleet), for: goals } = this.#options;
+  async #changeOf(resource: Resource, look: Look): Promise<AwaitedChange | undefined> {
+    const { changeOf = (first) => presentChange(first, look), for: goals } = this.#options;
     const { name } = resource.metadata;
     const hasSpec = goals.every((goal) => isStatusGoal(goal) || judgeGoal(goal, resource).state === "met");
     if (!this.#changes.has(name) && hasSpec && goals.some(isStatusGoal)) {
@@ -288,25 +288,42 @@ class Waiter {
   }
 
   /** Judges a resource's goals. Returns the verdict that most needs telling, or undefined if they are all met. */
-  async #unmetGoal(name: string, resource: Resource | undefined): Promise<Verdict | undefined> {
+  async #unmetGoal(resource: Resource | undefined, look: Look): Promise<Verdict | undefined> {
     const { for: goals, whyOutdated } = this.#options;
-    const checks = this.#stale.get(name)?.checks ?? 0;
-    this.#stale.delete(name);
-    const change = resource && await this.#changeOf(resource);
+    const change = resource && await this.#changeOf(resource, look);
     const replaced = resource && change?.whyReplaced(resource);
     if (replaced !== undefined) return { state: "replaced", text: replaced };
     const outdated = resource && whyOutdated?.(resource);
     if (outdated !== undefined) return { state: "outdated", text: outdated };
     const verdicts = goals.map((goal) => judgeGoal(goal, resource));
     const unmet = verdicts.find(({ state }) => state === "blocked") ?? verdicts.find(({ state }) => state !== "met");
-    if (unmet !== undefined || resource === undefined || !isStaged(resource) || !goals.some(isReadyGoal)) return unmet;
-    const stale = await whyReadyIsStale(resource, this.#context.fleet);
+    if (resource === undefined || !isStaged(resource) || !goals.some(isReadyGoal)) return unmet;
+    if (unmet !== undefined) {
+      const isBlocked = unmet.state === "blocked" || await hasRolledBack(resource, look.fleet);
+      if (!isBlocked) return unmet;
+      // A wait with `whyOutdated` knows already that the status covers its secret.
+      const stale = resource.kind === "FleetDeployment" && !whyOutdated && await whyBlockIsStale(resource, look);
+      if (stale) return { state: "stale", text: stale };
+      const failures = unmet.state === "blocked" ? [] : [failuresOf(resource), awaitedText(resource)];
+      return { state: "blocked", text: [unmet.text, ...failures].filter(Boolean).join("; ") };
+    }
+    const stale = await whyReadyIsStale(resource, look);
     // The secrets are read last, because devices that have followed an undo look up to date.
     const lost = resource.kind === "FleetDeployment" ? await change?.whySecretLost?.(resource) : undefined;
     if (lost !== undefined) return { state: "replaced", text: lost };
-    if (stale === undefined) return undefined;
-    this.#stale.set(name, { checks: checks + 1, dueMs: performance.now() + doubledMs(checks, RECHECK) });
-    return { state: "outdated", text: stale };
+    return stale === undefined ? undefined : { state: "stale", text: stale };
+  }
+
+  /** Judges a resource, and schedules another check if no event may come. A wait of hours outlasts a read that fails. */
+  async #check(name: string, resource: Resource | undefined, look: Look): Promise<Verdict | undefined> {
+    const unmet = await this.#unmetGoal(resource, look).catch((error): Verdict => {
+      if (!isFleetError(error) || error.retry !== "transient") throw error;
+      return { state: "stale", text: errorText(error) };
+    });
+    const checks = this.#stale.get(name)?.checks ?? 0;
+    if (unmet?.state !== "stale") this.#stale.delete(name);
+    else this.#stale.set(name, { checks: checks + 1, dueMs: performance.now() + doubledMs(checks, RECHECK) });
+    return unmet;
   }
 
   async reportTimeout(): Promise<ExitCode> {
@@ -333,10 +350,11 @@ class Waiter {
       throw new FleetError(`No ${KINDS[kind].singular} matches`, { code: "E_NOT_FOUND" });
     }
     this.#hasPicked = true;
+    const look = { fleet };
     for (const name of names) {
       const { resource, text } = this.#open.get(name) ?? {};
       if (resource === undefined && mustExist) return await reportNotFound(kind, name, this.#context);
-      const unmet = await this.#unmetGoal(name, resource);
+      const unmet = await this.#check(name, resource, look);
       if (unmet?.state === "replaced") {
         await note(terminal, `stopped waiting for ${qualifiedName(kind, name)}: ${unmet.text}`);
         return EXIT.conflict;
@@ -353,8 +371,7 @@ class Waiter {
       const failures = unmet.state === "waiting" ? failuresOf(resource) : undefined;
       const awaited = unmet.state === "waiting" ? awaitedText(resource) : undefined;
       const why = [unmet.text, failures, awaited].filter(Boolean).join("; ");
-      const isHopeless = failures !== undefined && goals.some(isReadyGoal) && await hasRolledBack(resource, fleet);
-      if ((unmet.state === "blocked" || isHopeless) && resource !== undefined) {
+      if (unmet.state === "blocked" && resource !== undefined) {
         await note(terminal, `${qualifiedName(kind, name)} needs attention: ${why}`);
         if (explain === undefined) await printAdvice(kind, resource, this.#context);
         else await explain(resource);
@@ -391,8 +408,9 @@ function failuresOf(resource: Resource | undefined): string | undefined {
  * pointless, because they do not retry for at least an hour. A release needs no such check, because its status says
  * `Stalled`.
  */
-async function hasRolledBack(resource: Resource | undefined, fleet: FleetAccess): Promise<boolean> {
-  if (resource?.kind !== "FleetDeployment" || deploymentState(resource) !== "Degraded") return false;
+async function hasRolledBack(resource: Resource, fleet: FleetAccess): Promise<boolean> {
+  if (resource.kind !== "FleetDeployment" || failuresOf(resource) === undefined) return false;
+  if (deploymentState(resource) !== "Degraded") return false;
   if (deploymentProgress(resource) !== "blocked") return false;
   // Start with a cheap check. The deployment's status quotes one failed device, and if that device has not rolled back,
   // the answer is false. This avoids reading every device's report while devices are still retrying.
@@ -428,9 +446,10 @@ type Goal =
 interface Verdict {
   /**
    * Whether the goal of `fleetctl wait` is met. `blocked` means that it will not be met unless somebody acts, `outdated`
-   * that the status does not cover the awaited change yet, and `replaced` that this change is gone.
+   * that the status does not cover the awaited change yet, and `replaced` that this change is gone. `stale` is like
+   * `outdated`, but can end without a new status.
    */
-  readonly state: "met" | "waiting" | "outdated" | "blocked" | "replaced";
+  readonly state: "met" | "waiting" | "outdated" | "stale" | "blocked" | "replaced";
   readonly text: string;
 }
 

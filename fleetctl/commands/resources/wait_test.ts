@@ -1,5 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
 import type { Condition } from "../../../contracts/resources/resource.ts";
 import type { StagedKind } from "../../../fleet/ports/resource_store.ts";
@@ -346,6 +347,21 @@ Deno.test("wait accepts no Ready of a release from before a label has given it a
   // The release's status is right again, so no event of the watch ends the wait.
   await runLine(fleet, "label device d1 ring-");
   assertEquals((await waiting).code, EXIT.ok);
+});
+
+Deno.test("wait lists the devices once for all its resources, and again if that listing times out", async () => {
+  for (const timeouts of [0, 1]) {
+    const fleet = await MemoryFleet.open();
+    for (const name of ["a", "b", "c"]) await fleet.release(name, {}, DONE);
+    const list = fleet.store.list.bind(fleet.store);
+    let listings = 0;
+    fleet.store.list = (kind) =>
+      kind === "Device" && listings++ < timeouts
+        ? Promise.reject(new FleetError("Cannot list: timeout", { code: "E_BUS_TIMEOUT", retry: "transient" }))
+        : list(kind);
+    const { code } = await runLine(fleet, "wait release a b c --for condition=Ready --timeout 1m");
+    assertEquals([code, listings], [EXIT.ok, 1 + timeouts]);
+  }
 });
 
 async function finishWith({ store }: MemoryFleet, kind: StagedKind, name: string, edit: object, isReady = true) {

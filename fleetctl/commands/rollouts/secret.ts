@@ -14,7 +14,6 @@ import { hostNameHint } from "../../../fleet/devices/listing/search.ts";
 import { type Column, numberColumn, optional } from "../../../fleet/display/blocks.ts";
 import { ageOf } from "../../../fleet/display/format.ts";
 import { offlineTargetsText } from "../../../fleet/kinds/staged.ts";
-import { holdRule } from "../../../fleet/rollout/holds.ts";
 import { secretText, withoutValues } from "../../../fleet/secrets/catalog.ts";
 import { discardsLastingValue, markDeleted, rollBackSecret } from "../../../fleet/secrets/secret_store.ts";
 import { printableJson } from "../../../lib/printable.ts";
@@ -29,6 +28,7 @@ import { stampOf, withNewValue } from "../../secrets/own_secrets.ts";
 import { readValue, type ValueOptions } from "../../secrets/read_value.ts";
 import { delaysOf, type Preview, previewOf, readUsage, usersOf } from "../../secrets/usage.ts";
 import { secretChange } from "../../waiting/awaited_change.ts";
+import { whyHoldMayEnd } from "../../waiting/stale_status.ts";
 import { takeTimeout, waitCommand } from "../resources/wait.ts";
 import { tableLayout } from "../listing.ts";
 
@@ -294,14 +294,6 @@ function statusFingerprint(status: FleetDeploymentStatus | undefined, { device }
 }
 
 /**
- * Whether devices are retrying after failures that stopped the rollout. The rollout stays stopped until they recover,
- * so its state does not yet show whether the secret's new value works.
- */
-function isTryingAgain({ failed, rollout }: FleetDeploymentStatus): boolean {
-  return failed === 0 && (rollout?.hold?.reason === "CanaryFailed" || holdRule(rollout?.hold)?.ends === "results");
-}
-
-/**
  * Waits until the named deployments are ready with a secret's new value.
  *
  * @param marks A fingerprint of each deployment's status from before the secret changed. A different fingerprint shows
@@ -327,11 +319,11 @@ async function waitUntilReady(
       for: [{ kind: "condition", type: "Ready", status: "True" }],
       timeoutS,
       changeOf: () => secretChange(withoutValues(secret), context.fleet),
-      whyOutdated: ({ kind, metadata: { name }, spec, status }) => {
-        if (kind !== "FleetDeployment") return undefined;
+      whyOutdated: (resource) => {
+        if (resource.kind !== "FleetDeployment") return undefined;
+        const { metadata: { name }, status } = resource;
         if (statusFingerprint(status, ref) !== marks.get(name)) marks.delete(name);
-        if (marks.has(name)) return "the operator has not processed this change yet";
-        return status && !spec.paused && isTryingAgain(status) ? "the devices that failed are trying again" : undefined;
+        return marks.has(name) ? "the operator has not processed this change yet" : whyHoldMayEnd(resource);
       },
     },
     context,

@@ -5,6 +5,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { recordResume } from "../../../fleet/access/resume_record.ts";
+import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { DesiredStateReconciler } from "../../../operator/deployments/desired_state_reconciler.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
@@ -449,6 +450,55 @@ containerTest("a wait fails if its secret is undone before the devices are ready
   away.isOnline = true;
   while (texts.length < waits.length) await world.run(1);
   for (const text of texts) assertMatch(text, /stopped waiting .*: the secret key of group edge was undone/);
+});
+
+/** Runs a separate wait while time passes, and returns all that it printed. */
+async function separateWait(world: ContainerFleet): Promise<string> {
+  let text: string | undefined;
+  const command = fleetctl(world, `${WAIT} 1m`).then((printed) => text = printed);
+  while (text === undefined) await world.run(1);
+  return await command;
+}
+
+containerTest("a wait right after a corrected secret outlasts the typo's hold", async (world) => {
+  await running(world, 2, ["c0"]);
+  for (const fix of ["secret undo key --group edge", "secret set key --group edge"]) {
+    await set(world, "typo");
+    assertStringIncludes(await separateWait(world), "web needs attention");
+    await fleetctl(world, fix, "two");
+    assertMatch(await fleetctl(world, `${WAIT} 0`), /timed out .*: its status is from before an edit of a secret/);
+    assertStringIncludes(await separateWait(world), "web condition met");
+  }
+});
+
+containerTest("a secret that reaches no failed device hides a hold from a wait for a minute", async (world) => {
+  await running(world, 2, ["c0"]);
+  await set(world, "typo");
+  await world.untilCondition("Held CanaryFailed");
+  await set(world, "two", "--group elsewhere");
+  await world.run(60);
+  assertStringIncludes(await fleetctl(world, `${WAIT} 0`), "web needs attention");
+});
+
+containerTest("a wait agrees with a settled status about devices that are offline or on hold", async (world) => {
+  await running(world, 3);
+  const info = { version: "0.5.0", form: "script", groupSource: "device-spec" };
+  await world.bucket(BUCKETS.resources).put(OPERATOR_INFO_KEY, bytesOf(JSON.stringify(info)));
+  const edits = ["secret set key --group edge", "secret set key --device d1", "secret delete key --device d1 --yes"];
+  for (const isHeld of [false, true]) {
+    for (const line of ["get devices", ...edits, `label device d1 site=${isHeld} --overwrite`]) {
+      if (isHeld) await fleetctl(world, "device hold d1 --reason disk --until 1h");
+      else for (const device of world.devices) device.isOnline = device.id !== "d1";
+      await world.run(12);
+      await fleetctl(world, line, `${line} ${isHeld}`);
+      await world.run(30);
+      const isReady = conditionOf(await world.deployment(), "Ready")?.status === "True";
+      assertEquals((await fleetctl(world, `${WAIT} 0`)).includes("condition met"), isReady, `${line} ${isHeld}`);
+      if (isHeld) await fleetctl(world, "device unhold d1");
+      for (const device of world.devices) device.isOnline = true;
+      await settled(world);
+    }
+  }
 });
 
 containerTest("secret set --wait outlasts the hold that its value is about to end", async (world) => {

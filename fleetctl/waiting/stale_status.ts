@@ -1,5 +1,5 @@
 /**
- * Detects a `Ready` from before an edit of a secret, or of a device's labels or groups. Such an edit leaves the
+ * Detects a `Ready` or a hold from before an edit of a secret, or of a device's labels or groups. Such an edit leaves the
  * generation of a release or deployment as it is, so only the devices show whether the status covers the edit.
  *
  * @module
@@ -15,25 +15,66 @@ import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../
 import type { StagedResource } from "../../fleet/ports/resource_store.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { grantedGroups, isPlacedOn, placementSubject } from "../../fleet/resources/placement.ts";
+import { holdRule } from "../../fleet/rollout/holds.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import { SecretCatalog } from "../../fleet/secrets/catalog.ts";
 import { latestValues, namedBy, sourceOf } from "../../fleet/secrets/device_values.ts";
+import { memoize } from "../../lib/memoize.ts";
 import { readCatalog } from "../changes/unset_secrets.ts";
+
+/** How long after a secret is set the operator may still be about to start its rollout, in ms. */
+const UNSEEN_MAX_MS = 60_000;
+/** How long after a secret is set a retry of the failed devices is put down to that secret, in ms. */
+const RETRY_MAX_MS = 3_600_000;
+
+/** One look at the fleet. The resources that are checked in it share its lists, which are slow to read in a large fleet. */
+export interface Look {
+  readonly fleet: FleetAccess;
+}
+
+const devicesIn = memoize(({ fleet }: Look) => readDevices(fleet));
+export const catalogIn = memoize(({ fleet }: Look) => readCatalog(fleet));
+
+/**
+ * Says why a blocked deployment may yet recover because of a secret that was just set, or returns undefined if it will
+ * not. The time limits keep a wait from hanging on a secret that changes nothing for the devices that failed.
+ */
+export async function whyBlockIsStale(deployment: FleetDeployment, look: Look): Promise<string | undefined> {
+  const { spec: { paused, podmanV0 }, status } = deployment;
+  const { secrets } = namedBy(podmanV0);
+  const catalog = paused || secrets.length === 0 ? undefined : await catalogIn(look);
+  const editedAtMs = Math.max(...secrets.map((name) => catalog?.editedAtMs(name) ?? 0));
+  const ageMs = Math.abs(look.fleet.nowMs() - editedAtMs);
+  const isUnseen = ageMs < UNSEEN_MAX_MS && editedAtMs > Date.parse(status?.rollout?.startedAt ?? "");
+  if (isUnseen) return "its status is from before an edit of a secret";
+  return ageMs < RETRY_MAX_MS ? whyHoldMayEnd(deployment) : undefined;
+}
+
+/**
+ * Says so if devices are retrying after failures that stopped the rollout. The rollout stays stopped until they recover,
+ * so its state does not yet show whether a secret's new value works.
+ */
+export function whyHoldMayEnd({ spec, status }: FleetDeployment): string | undefined {
+  const hold = status?.rollout?.hold;
+  const awaitsResults = hold?.reason === "CanaryFailed" || holdRule(hold)?.ends === "results";
+  return !spec.paused && status?.failed === 0 && awaitsResults ? "the devices that failed are trying again" : undefined;
+}
 
 /**
  * Says why the status of a ready resource is out of date, or returns undefined if it is not. What the login may not read
  * counts as up to date, so that a pipeline needs no further permission to wait.
  */
-export async function whyReadyIsStale(resource: StagedResource, fleet: FleetAccess): Promise<string | undefined> {
+export async function whyReadyIsStale(resource: StagedResource, look: Look): Promise<string | undefined> {
+  const { fleet } = look;
   const knowsGroups = reportedValue(await fleet.operatorInfo())?.groupSource === "device-spec";
   // Without the groups, a device on hold that lacks the change might no longer be a target.
   const awaitsAway = resource.spec.waitForOffline !== false && knowsGroups;
-  const awaited = (await readDevices(fleet)).filter((device) =>
+  const awaited = (await devicesIn(look)).filter((device) =>
     awaitsAway || (device.status?.liveness === "Online" && !isOnHold(device, fleet.nowMs()))
   );
   const behind = resource.kind === "AgentRelease"
     ? await findWithoutRelease(resource, knowsGroups ? awaited : [], fleet)
-    : await findWithoutDeployment(resource, awaited, knowsGroups, fleet);
+    : await findWithoutDeployment(resource, awaited, knowsGroups, look);
   if (behind !== undefined) return `${behind.metadata.name} has yet to follow an edit of its secrets, labels or groups`;
   const omitsRound = resource.kind === "FleetDeployment" && await omitsLatestRound(resource, fleet);
   return omitsRound ? "its status is from before an edit of a secret or label" : undefined;
@@ -69,11 +110,11 @@ async function findWithoutDeployment(
   deployment: FleetDeployment,
   devices: readonly Device[],
   knowsGroups: boolean,
-  fleet: FleetAccess,
+  look: Look,
 ) {
   const { metadata, spec: { allowedGroups, podmanV0 } } = deployment;
-  const catalog = namedBy(podmanV0).secrets.length > 0 && await readCatalog(fleet) || new SecretCatalog();
-  const { found, problem } = await fleet.deployments({ deploymentId: resourceIdentity(metadata).uid });
+  const catalog = namedBy(podmanV0).secrets.length > 0 && await catalogIn(look) || new SecretCatalog();
+  const { found, problem } = await look.fleet.deployments({ deploymentId: resourceIdentity(metadata).uid });
   if (problem !== undefined) return undefined;
   const byId = new Map(found.map((one) => [one.deviceId, one]));
   return devices.find((device) => {
