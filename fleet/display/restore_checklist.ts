@@ -1,21 +1,37 @@
 /**
- * What a person must repeat before `fleetctl nats resume`, because the server has forgotten it.
+ * What a person must repeat before `fleetctl nats resume`, because the server has forgotten it. Each list starts with
+ * the revocations, because those logins work right now.
  *
  * @module
  */
 
-/** For a server whose data has gone back. */
-export const FORGOTTEN_DATA: readonly string[] = [
+const FORGOTTEN_RESOURCES = [
   "Devices enrolled since: give them their groups and labels, or nobody manages their containers.",
   "Devices that joined since: they wait for 'fleetctl device approve', and keep their ids.",
-  "Revocations of devices that 'fleetctl device revoke' does not list: those can log in again.",
-  "Revocations of join tokens. Then run 'fleetctl token confirm', or joins need approval.",
   "Changes since: apply your current manifests, and repeat deletions, pauses, holds and retirements.",
   "Secrets changed since: set their current values again, or devices go back to the older values.",
 ];
 
-/** For a server whose control plane's folder has gone back too. */
+const FORGOTTEN_PASSWORDS =
+  "Devices given a password since: they are locked out until 'fleetctl device enroll ID --readmit FILE'.";
+
+/** For a server whose data has been restored from a backup. */
+export const FORGOTTEN_DATA: readonly string[] = [
+  "Revocations of devices that 'fleetctl device revoke' does not list: those can log in again.",
+  "Revocations of join tokens. Then run 'fleetctl token confirm --all', or joins need approval.",
+  ...FORGOTTEN_RESOURCES,
+];
+
+/** For a server whose control plane's folder has been restored too. */
 export const FORGOTTEN_FILES: readonly string[] = [
-  "Enrollments: those devices are locked out until 'fleetctl device enroll ID --readmit FILE'.",
   "Revocations and removals: revoked devices and removed administrators can log in again.",
+  FORGOTTEN_PASSWORDS,
+];
+
+/** For a server whose whole disk has gone back. Unlike a restore, that leaves the join tokens confirmed. */
+export const FORGOTTEN_DISK: readonly string[] = [
+  "Revocations and removals, first: revoked devices and removed administrators can log in again.",
+  "Revocations of join tokens: those tokens admit devices again.",
+  FORGOTTEN_PASSWORDS,
+  ...FORGOTTEN_RESOURCES,
 ];

@@ -8,7 +8,7 @@ import { blockedMessage, isBlockedBy } from "../../../contracts/devices/device_b
 import type { ReadinessStep } from "../../../contracts/devices/readiness.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { age, joined, withCause, withDetail } from "../../display/format.ts";
-import { FORGOTTEN_DATA, FORGOTTEN_FILES } from "../../display/restore_checklist.ts";
+import { FORGOTTEN_DISK } from "../../display/restore_checklist.ts";
 import { commandStep, logsAction } from "../../display/suggestions.ts";
 import { CHECK_CLOCK } from "./host_problems.ts";
 import { type AffectedDevice, agentLogSteps, type ProblemTable, type Remedy, type Steps } from "./problem_record.ts";
@@ -103,7 +103,7 @@ export const AGENT_PROBLEMS = {
       why: "It has forgotten changes that they have received, as after a return to a snapshot of its disk",
       next: "They keep what they run, and accept nothing new until you resume. Other devices follow the old state",
       fleetFault: {
-        lines: ["Before you resume, repeat what happened after the snapshot:", ...FORGOTTEN_DATA, ...FORGOTTEN_FILES],
+        lines: ["Before you resume, repeat what happened after the snapshot:", ...FORGOTTEN_DISK],
         command: shell`fleetctl nats resume`,
       },
     },
