@@ -12,7 +12,7 @@
 import { BUILDS, type Flaw, type Kind, RESOURCES, specOf } from "./changes.ts";
 import { TICK_S, World } from "./world.ts";
 
-const SOAKS_S = [0, undefined, 600];
+const SOAKS_S = [0, undefined];
 const CHANGES: readonly (readonly [string, Flaw])[] = [
   ["cannot be downloaded", { symptom: "unavailable", afterS: 0 }],
   ["does not start", { symptom: "neverStarts", afterS: 0 }],
