@@ -25,6 +25,8 @@ const acknowledged = object({
   resumes: knownResumes,
   /** The digests of the entries that were counted last, so that a restart does not count them again. */
   entries: optional(list(sha256Hex, Infinity)),
+  /** The newest write of the desired state that had those entries. */
+  desired: optional(object({ revision: integer(0), receivedAtMs: integer(0) })),
 });
 export type Acknowledged = Decoded<typeof acknowledged>;
 

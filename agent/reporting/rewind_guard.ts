@@ -7,12 +7,18 @@
  *
  * @module
  */
-import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
+import { BUCKETS, desiredStateFilter, deviceKey, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { CLUSTER_SYNC_INTERVAL_S } from "../../contracts/core/limits.ts";
 import { isNewResume, resumeMark, withResumes } from "../../contracts/devices/resume_mark.ts";
-import { hasServerGoneBack, nextAcceptedCount, type StoredInfo } from "../../contracts/devices/server_rewind.ts";
+import {
+  type DesiredWrite,
+  hasServerGoneBack,
+  nextAcceptedCount,
+  type StoredInfo,
+} from "../../contracts/devices/server_rewind.ts";
 import { pause, WakeUp } from "../../lib/async.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
@@ -32,8 +38,8 @@ const BLOCKED_TEXT =
 
 /** Something new that the server asks of the device. Each is counted once, however often it is accepted. */
 export type Order =
-  /** The desired state, as the sorted digests of its entries. */
-  | { readonly entries: string[] }
+  /** The desired state, as the sorted digests of its entries, and its newest write. */
+  | { readonly entries: string[]; readonly newest?: DesiredWrite | undefined }
   /** The ID of an upgrade, a task or a move. */
   | { readonly id: string };
 
@@ -113,6 +119,7 @@ export class RewindGuard implements OrderGuard {
   #unconfirmed: Unconfirmed | undefined;
   #count = 0;
   #entries: string[] = [];
+  #desired: DesiredWrite | undefined;
   /** Changes whenever the connection ends or begins. */
   #connection = 0;
   /** Null while the server is behind, and undefined until it has been judged on this connection. */
@@ -166,6 +173,7 @@ export class RewindGuard implements OrderGuard {
     if (this.#isLoaded) return;
     this.#acknowledged = await this.#options.file.read();
     this.#entries = this.#acknowledged?.entries ?? [];
+    this.#desired = this.#acknowledged?.desired;
     this.#isLoaded = true;
   }
 
@@ -173,7 +181,8 @@ export class RewindGuard implements OrderGuard {
   async #tryToPublish({ read, write }: Publication): Promise<boolean> {
     const connection = this.#connection;
     const found = await read();
-    const isBehind = hasServerGoneBack(found, this.#acknowledged) &&
+    const desired = found === null ? await this.#readDesiredIfNeverSeen() : null;
+    const isBehind = hasServerGoneBack(found, this.#acknowledged, desired) &&
       !isNewResume(await this.#readResumes(), this.#acknowledged?.resumes ?? []);
     if (connection !== this.#connection) throw notJudgedError();
     if (isBehind) {
@@ -185,7 +194,12 @@ export class RewindGuard implements OrderGuard {
     }
     this.#followServer();
     const accepted = this.#count = nextAcceptedCount(this.#count, found, this.#acknowledged);
-    const counted = { deviceId: this.#options.deviceId, accepted, entries: this.#entries };
+    const counted = {
+      deviceId: this.#options.deviceId,
+      accepted,
+      entries: this.#entries,
+      ...defined({ desired: this.#desired }),
+    };
     const stored = await write({ accepted });
     if (stored === null) return false;
     await this.#onStored({ ...counted, revision: stored.revision, updatedAt: stored.updatedAt }, connection);
@@ -214,7 +228,7 @@ export class RewindGuard implements OrderGuard {
     const isNew = "id" in order ? !this.#countedIds.has(order.id) : order.entries.join() !== this.#entries.join();
     if (isNew && admission === this.#admission) {
       if ("id" in order) this.#countedIds.add(order.id);
-      else this.#entries = order.entries;
+      else [this.#entries, this.#desired] = [order.entries, order.newest];
       this.#count++;
       await this.#publishNow();
     }
@@ -261,6 +275,22 @@ export class RewindGuard implements OrderGuard {
 
   async #save(): Promise<void> {
     if (this.#acknowledged !== undefined) this.#isSaved = await this.#options.file.write(this.#acknowledged);
+  }
+
+  /**
+   * The newest write or deletion in the device's desired state. Null if the server has ever had the device's info: the
+   * device was then deleted, and an older desired state may only come from a lagging replica.
+   */
+  async #readDesiredIfNeverSeen(): Promise<DesiredWrite | null> {
+    if (this.#acknowledged?.desired === undefined) return null;
+    const { bus, deviceId } = this.#options;
+    try {
+      if (await (await bus.bucket(BUCKETS.deviceInfo)).last?.(deviceKey(deviceId))) return null;
+      return await (await bus.bucket(BUCKETS.desiredState)).last?.(desiredStateFilter(deviceId)) ?? null;
+    } catch (error) {
+      if (isFleetError(error, "E_BUS_NO_BUCKET")) return null;
+      throw error;
+    }
   }
 
   /** The resumes that the server's mark lists. An unreadable mark lists none, and the next resume replaces it. */

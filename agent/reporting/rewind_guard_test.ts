@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { BUCKET_SPECS, BUCKETS, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
+import { BUCKET_SPECS, BUCKETS, generationKey, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/core/codec.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { deviceInfo } from "../../contracts/devices/device.ts";
@@ -53,7 +53,7 @@ async function setUp(isClustered = false) {
       const blockers = new Blockers();
       const replica = await bus.bucket(BUCKETS.deviceInfo);
       const get = replica.get.bind(replica);
-      replica.get = async (key) => world.lagging.shift() ?? await get(key);
+      replica.get = async (key) => world.lagging.length > 0 ? world.lagging.shift() ?? null : await get(key);
       const engine = {
         isDiskFull: () => true,
         withRoom<T>(step: () => Promise<T>) {
@@ -116,6 +116,53 @@ Deno.test("a device refuses a server that has gone back, also after a reboot, un
     await agent.beat();
     assertEquals([await agent.follows(), agent.blockers.causes(), agent.freed], [true, undefined, round]);
     assertEquals((await world.info()).serverWentBack, undefined);
+  }
+});
+
+type World = Awaited<ReturnType<typeof setUp>>;
+
+/** Starts a device that has accepted a desired state which is newer than the server's. */
+async function startAhead(world: World) {
+  const desired = await world.bus.bucket(BUCKETS.desiredState);
+  await desired.put(generationKey(ID), bytesOf({}));
+  const stored = await desired.get(generationKey(ID));
+  assert(stored !== null);
+  const agent = await world.start();
+  const newest = { revision: stored.revision + 1, receivedAtMs: stored.receivedAtMs + 1 };
+  await (await agent.guard.admit())?.accept({ entries: ["a".repeat(64)], newest });
+  return agent;
+}
+
+Deno.test("a device refuses a snapshot from before its first connection, also after a reboot, until a resume", async () => {
+  await using world = await setUp();
+  await startAhead(world);
+  // The count of a later order, after a restart, must not drop what the file says about the desired state.
+  await (await world.start()).accept();
+  await world.bus.space.clear(BUCKETS.deviceInfo);
+  assertEquals(await (await world.start()).follows(), false);
+  await (await world.bus.bucket(BUCKETS.desiredState)).put(generationKey(ID), bytesOf({}));
+  const agent = await world.start();
+  assertEquals([await agent.follows(), (await world.info()).serverWentBack], [false, true]);
+  await world.resume();
+  await agent.beat();
+  assertEquals([await agent.follows(), agent.freed], [true, 1]);
+});
+
+Deno.test("a device without a device info follows a server that has not gone back", async (t) => {
+  const lose = (world: World) => world.bus.space.clear(BUCKETS.deviceInfo);
+  const stories: Record<string, (world: World) => Promise<unknown>> = {
+    "with empty buckets": (world) => Promise.all([lose(world), world.bus.space.clear(BUCKETS.desiredState)]),
+    "after a restore and its resume": (world) => Promise.all([lose(world), world.resume()]),
+    "after the device's deletion, while a replica lags": (world) => world.infos.delete(ID),
+    "while the replica of the device info lags too": async (world) => void world.lagging.push(null),
+  };
+  for (const [name, story] of Object.entries(stories)) {
+    await t.step(name, async () => {
+      await using world = await setUp();
+      await startAhead(world);
+      await story(world);
+      assertEquals([await (await world.start()).follows(), (await world.info()).serverWentBack], [true, undefined]);
+    });
   }
 });
 

@@ -5,6 +5,8 @@
  * nobody else writes, and saves the count that the server has acknowledged. A server with a lower count has gone back.
  * The generation of the desired state cannot tell this, because every write of the operator renews it.
  *
+ * A snapshot from before a device's first connection has no count. Such a device compares its desired state instead.
+ *
  * @module
  */
 import type { DeviceInfo } from "./device.ts";
@@ -14,20 +16,40 @@ export interface StoredInfo extends Pick<DeviceInfo, "accepted" | "updatedAt"> {
   readonly revision: number;
 }
 
+/** A write under a device's desired-state keys. */
+export interface DesiredWrite {
+  readonly revision: number;
+  /** By the server's clock, in ms since the epoch. */
+  readonly receivedAtMs: number;
+}
+
 /** The newest count that the server has certainly written to its disk, and the device info that had it. */
 export interface AcknowledgedInfo extends StoredInfo {
   readonly accepted: number;
+  /** The newest write of the desired state that was counted last. */
+  readonly desired?: DesiredWrite | undefined;
 }
 
 /**
- * Whether the server's device info is older than one that the server has acknowledged. Unless a resume has happened
- * since (see `isNewResume`), the device must then accept nothing from that server.
+ * Whether the server's data is older than what the server has acknowledged. Unless a resume has happened since (see
+ * `isNewResume`), the device must then accept nothing from that server.
  *
- * @param stored Null if the server has none. That proves nothing, because the device may have been deleted
+ * @param stored Null if the server has none. That alone proves nothing, because the server may have lost its data
  * @param acknowledged Undefined on a new device
+ * @param desired The newest write or deletion in the device's desired state, on a server that has never had its info
  */
-export function hasServerGoneBack(stored: StoredInfo | null, acknowledged: AcknowledgedInfo | undefined): boolean {
-  if (stored === null || acknowledged === undefined) return false;
+export function hasServerGoneBack(
+  stored: StoredInfo | null,
+  acknowledged: AcknowledgedInfo | undefined,
+  desired: DesiredWrite | null = null,
+): boolean {
+  if (acknowledged === undefined) return false;
+  if (stored === null) {
+    const counted = acknowledged.desired;
+    if (desired === null || counted === undefined) return false;
+    // Revisions start over in a new bucket, and the server's clock can be set back, so both must say that it is older.
+    return desired.revision < counted.revision && desired.receivedAtMs < counted.receivedAtMs;
+  }
   if (stored.accepted !== undefined) return stored.accepted < acknowledged.accepted;
   // An agent of 0.5 has written this document, either before the device's upgrade or after a rollback. Revisions start
   // over in a new bucket, and the device's clock can be wrong, so both must say that the document is the older one.

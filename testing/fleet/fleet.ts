@@ -49,6 +49,8 @@ export interface FleetOptions {
   readonly deviceIds: readonly string[];
   /** Devices that are set up elsewhere, such as in the lab: they have accounts, and nothing else here. */
   readonly foreignDeviceIds?: readonly string[];
+  /** Devices that are set up, but stay off until the test starts them. */
+  readonly unstartedIds?: readonly string[];
   /** Version of the agent that the devices begin with. Default `1.0.0` */
   readonly baseline?: string;
   /** JavaScript in front of that agent. */
@@ -151,7 +153,7 @@ export class Fleet implements AsyncDisposable {
     undo.defer(() => host.close());
     const devices = await setUpDevices(options, { directory, servers: [server.url], passwords, artifactCaFile });
     options.signal?.throwIfAborted();
-    for (const device of devices) device.startUpdater();
+    for (const device of devices) if (!options.unstartedIds?.includes(device.id)) device.startUpdater();
     undo.move();
     return new Fleet({
       directory,

@@ -9,6 +9,7 @@ import { desiredStateFilter, generationKey } from "../../../contracts/buckets.ts
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { DESIRED_ENTRIES_MAX } from "../../../contracts/core/limits.ts";
+import type { DesiredWrite } from "../../../contracts/devices/server_rewind.ts";
 import { Backoff, WakeUp } from "../../../lib/async.ts";
 import { bucketSource } from "../../../lib/bus/bucket_source.ts";
 import { NOTICE_READS_MAX } from "../../../lib/bus/buckets/notice_follower.ts";
@@ -64,6 +65,11 @@ function entryDigests(deviceId: string, values: readonly BusEntry[]): string[] {
   return values.filter(({ key }) => key !== generationKey(deviceId)).map(({ value }) => sha256Hex(value)).sort();
 }
 
+function newestWrite(values: readonly BusEntry[]): DesiredWrite | undefined {
+  const newest = values.toSorted((a, b) => a.revision - b.revision).at(-1);
+  return newest && { revision: newest.revision, receivedAtMs: newest.receivedAtMs };
+}
+
 export class DesiredStateFollower {
   readonly #options: DesiredStateOptions;
   #current: DesiredState = NO_DESIRED_STATE;
@@ -117,7 +123,7 @@ export class DesiredStateFollower {
       return undefined;
     }
     const values = await this.#readEntries();
-    await admission.accept({ entries: entryDigests(deviceId, values) });
+    await admission.accept({ entries: entryDigests(deviceId, values), newest: newestWrite(values) });
     try {
       const snapshot = readSnapshot(deviceId, values);
       const change = applySnapshot(this.#current, snapshot);

@@ -1,7 +1,7 @@
 /** The shipped server goes back to a copy of its disk, under real agents and updaters on simulated machines. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { cp } from "node:fs/promises";
-import { BUCKETS } from "../../../contracts/buckets.ts";
+import { BUCKETS, desiredStateFilter } from "../../../contracts/buckets.ts";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { SimulatedMachines } from "../../../demo/simulation/simulated_machines.ts";
 import { USERS } from "../../../fleetctl/nats/accounts.ts";
@@ -14,7 +14,10 @@ import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** The first stays online, the second restarts before and after it notices, and the third is off until after it. */
-const IDS = ["online", "restarted", "offline"];
+const EARLY_IDS = ["online", "restarted", "offline"];
+/** The last is enrolled before the snapshot, but first connects after it. It restarts as the second does. */
+const IDS = [...EARLY_IDS, "late"];
+const RESTARTED_IDS = ["restarted", "late"];
 const WAIT_MS = 120_000;
 
 function resource(kind: string, name: string, spec: object) {
@@ -51,6 +54,7 @@ Deno.test("no device goes back when the server returns to a snapshot, before the
   await using fleet = await Fleet.start({
     deviceIds: IDS,
     broker: { server: plane.server, bus },
+    unstartedIds: ["late"],
     makesBuckets: false,
     agentBounds: { ...FAST_AGENT, containerProvenMs: 100 },
     changes: Object.fromEntries(IDS.map((id) => [id, {
@@ -105,8 +109,8 @@ Deno.test("no device goes back when the server returns to a snapshot, before the
 
   await untilSaid("get devices -o name", /(device\/\w+\n){3}/);
   const [first, second] = [await fleet.publish({ version: "1.1.0" }), await fleet.publish({ version: "1.2.0" })];
-  const devices = IDS.map((id) => resource("Device", id, { groups: ["edge"] }));
-  await apply(...devices, deployment(1), release("1.1.0", first));
+  const enrolled = (id: string) => resource("Device", id, { groups: ["edge"] });
+  await apply(...EARLY_IDS.map(enrolled), deployment(1), release("1.1.0", first));
   await untilReady("release/agent");
   await untilReady("deployment/till");
   // The snapshot has a task whose devices have yet to do their part.
@@ -114,34 +118,43 @@ Deno.test("no device goes back when the server returns to a snapshot, before the
   await run("task run patch --group edge --yes");
   const tasks = await bus.bucket(BUCKETS.systemUpgradeIntent);
   await waitUntil("the task's intent", () => tasks.last?.(), WAIT_MS);
+  await apply(enrolled("late"));
+  const desired = await bus.bucket(BUCKETS.desiredState);
+  await waitUntil("the late device's desired state", () => desired.last?.(desiredStateFilter("late")), WAIT_MS);
   await copyDisk(`${plane.dir}/data`, `${folder.dir}/snapshot`);
 
   for (const device of fleet.devices) device.startUpdater();
   await untilSaid("get task patch", /Complete/);
+  await waitUntil("the late device's container", () => containersOf("late").length > 0, WAIT_MS);
   const current = [deployment(2), release("1.2.0", second)];
   await apply(...current);
   await untilReady("release/agent");
   await untilReady("deployment/till");
   const before = await Promise.all(fleet.devices.map(historyOf));
   assertEquals(before.map(({ containers }) => containers.map(({ image }) => image)), IDS.map(() => [imageOf(2)]));
-  for (const id of ["restarted", "offline"]) await fleet.device(id).stop();
+  for (const id of [...RESTARTED_IDS, "offline"]) await fleet.device(id).stop();
   await copyDisk(`${folder.dir}/snapshot`, `${plane.dir}/data`);
-  fleet.device("restarted").startUpdater();
+  for (const id of RESTARTED_IDS) fleet.device(id).startUpdater();
 
-  const status = await untilSaid("status", /gone back in time, according to 2 devices: online, restarted/);
-  assertStringIncludes(status, "Revocations of join tokens");
-  assertStringIncludes(await run("describe device online"), "The server has gone back in time");
   const infos = await bus.bucket(BUCKETS.deviceInfo);
   const infoOf = async (id: string) => JSON.parse(new TextDecoder().decode((await infos.get(id))?.value));
-  const { startedAt } = await infoOf("restarted");
-  await fleet.device("restarted").stop();
-  fleet.device("restarted").startUpdater();
-  const restarted = await waitUntil("the restarted agent to be ready", async () => {
-    const info = await infoOf("restarted");
-    return info.startedAt !== startedAt && info.step === "ready" && info;
-  }, WAIT_MS);
-  assert(restarted.serverWentBack);
-  const reverted = /revert deployment\/till to the snapshot's older version .* on 2 devices \(online, restarted\)/;
+  await waitUntil("the late device's info", () => infos.get("late"), WAIT_MS);
+  assert((await infoOf("late")).serverWentBack, "the late device follows the snapshot");
+  const status = await untilSaid("status", /gone back in time, according to 3 devices: late, online, restarted/);
+  assertStringIncludes(status, "Revocations of join tokens");
+  assertStringIncludes(await run("describe device online"), "The server has gone back in time");
+  await Promise.all(RESTARTED_IDS.map(async (id) => {
+    const { startedAt } = await infoOf(id);
+    await fleet.device(id).stop();
+    fleet.device(id).startUpdater();
+    const restarted = await waitUntil(`${id} to be ready again`, async () => {
+      const info = await infoOf(id);
+      return info.startedAt !== startedAt && info.step === "ready" && info;
+    }, WAIT_MS);
+    assert(restarted.serverWentBack);
+  }));
+  const reverted =
+    /revert deployment\/till to the snapshot's older version .* on 3 devices \(late, online, restarted\)/;
   assertStringIncludes(await untilSaid("nats resume --dry-run", reverted), "from 1.2.0 to 1.1.0");
 
   await apply(...current);
