@@ -169,7 +169,10 @@ export class Session {
       ...shared,
       file: new AcknowledgedFile({ ...ports, deviceId, path: `${paths.agentStateDirectory}/acknowledged.json` }),
       publishInfo: () => this.#deviceInfo.publishAgain(),
-      onProblem: (problem) => this.#blockers.set("server-went-back", problem),
+      onProblem: (problem) => {
+        this.#blockers.set("server-went-back", problem);
+        this.statuses.setServerBehind(problem !== null);
+      },
       onFreed: () => {
         this.#rereadAll();
         this.desired.takeAgain();

@@ -351,10 +351,10 @@ export async function readDeviceReports(bus: Bus): Promise<Listing<Map<string, D
   await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
     const info = reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)));
     if (entry.deleted || info === undefined) return void found.delete(entry.key);
-    const { agentVersion, arch, form, hold, updater, workloads } = info;
+    const { agentVersion, arch, form, hold, serverWentBack, updater, workloads } = info;
     const { capabilities, version: updaterVersion } = updater ?? {};
     const status = defined({ agentVersion, arch, form, updaterVersion, capabilities, workloads, localHold: hold });
-    found.set(entry.key, { status, deployments: [], receivedAtMs: entry.receivedAtMs });
+    found.set(entry.key, { status, deployments: [], receivedAtMs: entry.receivedAtMs, ...defined({ serverWentBack }) });
   });
   await (await bus.bucket(BUCKETS.deploymentStatus)).snapshot("*.*", (entry) => {
     const [deviceId = "", uid = ""] = entry.key.split(".");

@@ -156,6 +156,8 @@ export interface DeviceReport {
   /** When the broker received the `DeviceInfo`, in which the agent describes its device. */
   readonly receivedAtMs: number;
   readonly deployments: readonly ReportedDeployment[];
+  /** Whether the device reports that the server has gone back. It corrects its reports on deployments at once then. */
+  readonly serverWentBack?: boolean;
 }
 
 /** A device's latest report about one deployment. Older agents omit the fields `version`, `values` and `images`. */

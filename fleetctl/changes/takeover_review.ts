@@ -99,7 +99,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   const nowMs = fleet.nowMs();
   const reports = requireListing(await fleet.deviceReports());
   const { restarted, silent, unchanged } = await withoutFreshReports(fleet, reports, restoredAt);
-  const unconfirmed = new Set([...silent, ...restarted]);
+  const unconfirmed = new Set([...silent, ...[...restarted].filter((id) => !reports.get(id)?.serverWentBack)]);
   const catalog = restoredAt === undefined ? undefined : await readCatalog(fleet);
   const devices = takeoverEffects({ ...handover, reports, unconfirmed, catalog, nowMs });
   const affected = devices.filter(({ effects }) => effects.length > 0);

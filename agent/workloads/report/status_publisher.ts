@@ -53,6 +53,7 @@ export class StatusPublisher {
   readonly #latest = new Map<string, DeploymentStatus>();
   #views: readonly DeploymentView[] | null = null;
   #whole = false;
+  #isServerBehind = false;
   #bucket: KvBucket | null = null;
   /** Deployments that have a status in NATS; null until listed. */
   #published: Set<string> | null = null;
@@ -99,6 +100,18 @@ export class StatusPublisher {
     this.scheduleRelist();
   }
 
+  /**
+   * Sets whether the server has gone back in time. Such a server may have the statuses of deployments that the device
+   * has removed since. They are deleted without the usual delay, because the preview of a resume relies on them.
+   */
+  setServerBehind(isBehind: boolean): void {
+    if (this.#isServerBehind === isBehind) return;
+    this.#isServerBehind = isBehind;
+    if (!isBehind) return;
+    this.#relistAtMs = -Infinity;
+    this.invalidate();
+  }
+
   wake(): void {
     this.#dirty = true;
     this.#wakeUp.wake();
@@ -122,7 +135,8 @@ export class StatusPublisher {
       }
       this.#dirty = false;
       try {
-        await this.#publish(this.#views, this.#whole);
+        // An agent that restarts while the server is behind never gets a whole desired state.
+        await this.#publish(this.#views, this.#whole || this.#isServerBehind);
         backoff.reset();
         blockers.set("deployment-status", null);
         log.state("deployment-status", "deployment statuses are published", {}, "debug");

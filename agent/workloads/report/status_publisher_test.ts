@@ -232,3 +232,18 @@ Deno.test("a status that would be too large omits the images of its last contain
     const reported = (await world.status())?.containers ?? [];
     assertEquals([reported.length, reported[0], reported[63]], [64, containers[0], { name: "c63", state: "running" }]);
   }));
+
+Deno.test("a server that has gone back loses the status of a removed deployment at once, also after a restart", async () => {
+  for (const isWhole of [true, false]) {
+    await World.use(async (world, statuses) => {
+      statuses.show([READY], isWhole);
+      await world.clock.advance(1_000);
+      const [removed, status] = [uuidOf(2), await world.status()];
+      await world.put(removed, { ...status, deploymentId: removed });
+      await world.put(A, { ...status, generation: 2 });
+      statuses.setServerBehind(true);
+      await world.clock.advance(1_000);
+      assertEquals([await world.status(removed), (await world.status())?.generation], [null, 3]);
+    });
+  }
+});
