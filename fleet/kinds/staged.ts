@@ -18,6 +18,7 @@ import { describeReleaseProgress, pendingCount, releaseProgress } from "../relea
 import { releaseChange } from "../releases/staged_release.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../ports/resource_store.ts";
 import type { Progress, StagedNoun } from "../rollout/advice.ts";
+import { type AwaitedResume, readVisibleDevices, refusalAmong, RESTORE_HOLD, resumeAdvice } from "./awaited_resume.ts";
 import type { Change } from "../rollout/change.ts";
 
 interface StagedDefinition {
@@ -84,7 +85,22 @@ export function offlineTargetsText(resource: StagedResource): string | undefined
   return `${counted(status.targets - succeeded, "device")} still to come (offline or on hold)`;
 }
 
+/** Describes a rollout's progress. One that waits for `fleetctl nats resume` is blocked, whatever its status says. */
 export async function progressOf(
+  resource: StagedResource,
+  fleet: FleetAccess,
+): Promise<{ progress: Progress; description: Description; resume?: AwaitedResume }> {
+  const { description, progress } = await storedProgressOf(resource, fleet);
+  let resume = await fleet.isRestoreHeld() ? RESTORE_HOLD : undefined;
+  // A finished rollout needs no list of the devices, because a refusing device reports what it really runs.
+  if (progress !== "done") resume ??= await refusalAmong(await readVisibleDevices(fleet), resource, fleet);
+  if (resume === undefined) return { description, progress };
+  // The stored advice would blame the operator or the devices' connections. Failures stay real after a snapshot.
+  const kept = progress === "blocked" && resume !== RESTORE_HOLD ? description.advice : [];
+  return { progress: "blocked", description: { ...description, advice: [resumeAdvice(resume), ...kept] }, resume };
+}
+
+async function storedProgressOf(
   resource: StagedResource,
   fleet: FleetAccess,
 ): Promise<{ progress: Progress; description: Description }> {

@@ -1,16 +1,17 @@
 /**
  * Detects a `Ready` or a hold from before an edit of a secret, or of a device's labels or groups. Such an edit leaves the
  * generation of a release or deployment as it is, so only the devices show whether the status covers the edit.
+ * Also detects a status that a restore or a snapshot has brought back.
  *
  * @module
  */
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import { isFleetError } from "../../contracts/core/errors.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { entryState, foundReport } from "../../fleet/deployments/reports.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
+import { readVisibleDevices, refusalAmong } from "../../fleet/kinds/awaited_resume.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/ports/fleet_access.ts";
 import type { StagedResource } from "../../fleet/ports/resource_store.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
@@ -32,8 +33,22 @@ export interface Look {
   readonly fleet: FleetAccess;
 }
 
-const devicesIn = memoize(({ fleet }: Look) => readDevices(fleet));
+const devicesIn = memoize(({ fleet }: Look) => readVisibleDevices(fleet));
+const isHeldIn = memoize(({ fleet }: Look) => fleet.isRestoreHeld());
 export const catalogIn = memoize(({ fleet }: Look) => readCatalog(fleet));
+
+/** Says so if a restore hold keeps the operator from updating any status. */
+export async function whyRestoreHolds(look: Look): Promise<string | undefined> {
+  return await isHeldIn(look)
+    ? "NATS was restored, and the operator changes nothing until 'fleetctl nats resume'"
+    : undefined;
+}
+
+/** Says so if targets refuse a server that has gone back. Their reports on it may be the snapshot's. */
+export async function whyTargetsRefuse(resource: StagedResource, look: Look): Promise<string | undefined> {
+  const refusal = await refusalAmong(await devicesIn(look), resource, look.fleet);
+  return refusal && `it needs 'fleetctl nats resume': ${refusal.problem}`;
+}
 
 /**
  * Says why a blocked deployment may yet recover because of a secret that was just set, or returns undefined if it will
@@ -78,15 +93,6 @@ export async function whyReadyIsStale(resource: StagedResource, look: Look): Pro
   if (behind !== undefined) return `${behind.metadata.name} has yet to follow an edit of its secrets, labels or groups`;
   const omitsRound = resource.kind === "FleetDeployment" && await omitsLatestRound(resource, fleet);
   return omitsRound ? "its status is from before an edit of a secret or label" : undefined;
-}
-
-async function readDevices({ store }: FleetAccess): Promise<readonly Device[]> {
-  try {
-    return await store.list("Device");
-  } catch (error) {
-    if (!isFleetError(error, "E_STORE_AUTH") && !isFleetError(error, "E_BUS_AUTH")) throw error;
-    return [];
-  }
 }
 
 async function findWithoutRelease(

@@ -38,13 +38,21 @@ import { parsePath, type Path, valueText } from "../../render/jsonpath.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { type AwaitedChange, presentChange } from "../../waiting/awaited_change.ts";
-import { type Look, whyBlockIsStale, whyReadyIsStale } from "../../waiting/stale_status.ts";
+import {
+  type Look,
+  whyBlockIsStale,
+  whyReadyIsStale,
+  whyRestoreHolds,
+  whyTargetsRefuse,
+} from "../../waiting/stale_status.ts";
 import { findResources, isSelected, reportNotFound } from "../listing.ts";
 
 /** Largest `--timeout` of `fleetctl wait`, in s: two weeks, well within what a timer supports. */
 const WAIT_TIMEOUT_MAX_S = 1_209_600;
 /** The pauses after which a stale status is checked again. A check may read all devices, so the pauses grow. */
 const RECHECK = { minMs: 250, maxMs: 30_000 };
+/** How often a wait for an unready rollout reads all devices, to learn whether the server has gone back, in ms. */
+const REFUSALS_CHECK_MS = 60_000;
 
 const HELP = `
 For this command, --timeout limits the whole wait: 90s, 10m, 1h30m or 2d, or 0 to check once.
@@ -209,6 +217,8 @@ class Waiter {
   readonly #changes = new Map<string, AwaitedChange>();
   /** The resources whose status is stale: how many checks in a row have found that, and when the next one is due. */
   readonly #stale = new Map<string, { readonly checks: number; readonly dueMs: number }>();
+  /** When each resource was last found to have no target that refuses the server. */
+  readonly #unrefusedAtMs = new Map<string, number>();
   #hasListed = false;
   #hasPicked = false;
 
@@ -293,10 +303,12 @@ class Waiter {
     const change = resource && await this.#changeOf(resource, look);
     const replaced = resource && change?.whyReplaced(resource);
     if (replaced !== undefined) return { state: "replaced", text: replaced };
-    const outdated = resource && whyOutdated?.(resource);
-    if (outdated !== undefined) return { state: "outdated", text: outdated };
     const verdicts = goals.map((goal) => judgeGoal(goal, resource));
     const unmet = verdicts.find(({ state }) => state === "blocked") ?? verdicts.find(({ state }) => state !== "met");
+    const resume = resource && await this.#whyResumeIsNeeded(resource, unmet, look);
+    if (resume !== undefined) return { state: "stale", text: resume };
+    const outdated = resource && whyOutdated?.(resource);
+    if (outdated !== undefined) return { state: "outdated", text: outdated };
     if (resource === undefined || !isStaged(resource) || !goals.some(isReadyGoal)) return unmet;
     if (unmet !== undefined) {
       const isBlocked = unmet.state === "blocked" || await hasRolledBack(resource, look.fleet);
@@ -312,6 +324,23 @@ class Waiter {
     const lost = resource.kind === "FleetDeployment" ? await change?.whySecretLost?.(resource) : undefined;
     if (lost !== undefined) return { state: "replaced", text: lost };
     return stale === undefined ? undefined : { state: "stale", text: stale };
+  }
+
+  /** Says so if the awaited status means nothing until `fleetctl nats resume`. A task that has ended stays so. */
+  async #whyResumeIsNeeded(resource: Resource, unmet: Verdict | undefined, look: Look): Promise<string | undefined> {
+    const { for: goals } = this.#options;
+    const isWaiting = unmet?.state === "waiting";
+    if (!isStaged(resource) || !goals.some(isReadyGoal)) {
+      return isWaiting && goals.some(isStatusGoal) ? await whyRestoreHolds(look) : undefined;
+    }
+    const { name } = resource.metadata;
+    const held = await whyRestoreHolds(look);
+    const sinceMs = performance.now() - (this.#unrefusedAtMs.get(name) ?? -Infinity);
+    if (held !== undefined || unmet?.state === "blocked" || (isWaiting && sinceMs < REFUSALS_CHECK_MS)) return held;
+    const refused = await whyTargetsRefuse(resource, look);
+    if (refused === undefined) this.#unrefusedAtMs.set(name, performance.now());
+    else this.#unrefusedAtMs.delete(name);
+    return refused;
   }
 
   /** Judges a resource, and schedules another check if no event may come. A wait of hours outlasts a read that fails. */

@@ -1,8 +1,9 @@
-import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
 import type { Condition } from "../../../contracts/resources/resource.ts";
+import { alarmKey } from "../../../fleet/ports/alarms.ts";
 import type { StagedKind } from "../../../fleet/ports/resource_store.ts";
 import { offlineTargetsLeft, stalledCondition } from "../../../fleet/resources/conditions.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
@@ -377,3 +378,39 @@ async function finishWith({ store }: MemoryFleet, kind: StagedKind, name: string
   const status = { ...DONE, ready: 2, pending: 0, observedGeneration: generation };
   if (isReady) await store.replaceStatus(kind, name, status, resourceVersion);
 }
+
+Deno.test("under a restore hold, wait and status trust no status, and name the resume", async () => {
+  const fleet = await sampleFleet();
+  await fleet.reportAt(BUCKETS.deviceHeartbeat, alarmKey("hold"), { hold: "restored" }, 0);
+  for (const name of ["release done", "deployment web"]) {
+    const waited = await runLine(fleet, `wait ${name} --for condition=Ready --timeout 0`);
+    assertEquals(waited.code, EXIT.unfinished);
+    assertMatch(waited.err, /NATS was restored.*'fleetctl nats resume'/);
+    const { code, out } = await runLine(fleet, name.replace(" ", " status "));
+    assertEquals([code, out.includes("fleet-operator is running")], [EXIT.blocked, false]);
+    assertMatch(out, /RestoreHold: .*fleetctl nats resume/s);
+  }
+  const terminal = new MemoryTerminal();
+  const waiting = runLine(fleet, "wait release/done --for condition=Ready --timeout 1m", { terminal });
+  await waitUntil("the wait to name the hold", () => terminal.stderr.includes("was restored"));
+  await (await fleet.bus.bucket(BUCKETS.deviceHeartbeat)).delete(alarmKey("hold"));
+  assertEquals((await waiting).code, EXIT.ok);
+});
+
+Deno.test("wait and status name the snapshot if a target refuses the server, and ignore other devices", async () => {
+  const fleet = await sampleFleet();
+  const refusing = sampleDeviceStatus({ blocked: "server-went-back: it has", blockedBy: ["server-went-back"] });
+  const wait = (name: string) => runLine(fleet, `wait release/${name} --for condition=Ready --timeout 0`);
+  await fleet.device("other", ["lab"], refusing);
+  assertEquals((await wait("done")).code, EXIT.ok);
+  assertEquals((await runLine(fleet, "release status busy")).code, EXIT.unfinished);
+  await fleet.device("target", ["edge"], refusing);
+  for (const name of ["done", "busy"]) {
+    const { code, err } = await wait(name);
+    assertEquals(code, EXIT.unfinished);
+    assertMatch(err, /'fleetctl nats resume'.* snapshot, according to 1 device \(target\)/);
+  }
+  const { code, out } = await runLine(fleet, "release status busy");
+  assertEquals(code, EXIT.blocked);
+  assertMatch(out, /ServerWentBack: .*fleetctl nats resume/s);
+});

@@ -223,12 +223,12 @@ async function statusCommand(
   const { fleet, terminal } = context;
   const resource = await fleet.store.get(kind, name);
   if (resource === null) return await reportNotFound(kind, name, context);
-  const { description, progress } = await progressOf(resource, fleet);
+  const { description, progress, resume } = await progressOf(resource, fleet);
   const document = { ...description.data, advice: adviceDocuments(description.advice) };
   if (output === "table") await terminal.out(renderDescription(description, terminal));
   else await terminal.out(output === "json" ? printableJson(document) : yamlStream([document]));
   const left = offlineTargetsText(resource);
-  if (left !== undefined) {
+  if (left !== undefined && resume === undefined) {
     await note(terminal, `${qualifiedName(kind, name)} has ${left}`);
     return EXIT.ok;
   }
