@@ -26,8 +26,8 @@ function resource(kind: string, name: string, spec: object) {
 
 const EVERYWHERE = { allowedGroups: ["edge"], targetSelector: {}, soakSeconds: 0 };
 const imageOf = (version: number) => `registry.example/till:${version}`;
-const deployment = (version: number) =>
-  resource("FleetDeployment", "till", {
+const deployment = (version: number, name = "till") =>
+  resource("FleetDeployment", name, {
     ...EVERYWHERE,
     podmanV0: { containers: [{ name: "app", image: imageOf(version) }] },
   });
@@ -110,9 +110,10 @@ Deno.test("no device goes back when the server returns to a snapshot, before the
   await untilSaid("get devices -o name", /(device\/\w+\n){3}/);
   const [first, second] = [await fleet.publish({ version: "1.1.0" }), await fleet.publish({ version: "1.2.0" })];
   const enrolled = (id: string) => resource("Device", id, { groups: ["edge"] });
-  await apply(...EARLY_IDS.map(enrolled), deployment(1), release("1.1.0", first));
+  await apply(...EARLY_IDS.map(enrolled), deployment(1), deployment(1, "sign"), release("1.1.0", first));
   await untilReady("release/agent");
   await untilReady("deployment/till");
+  await untilReady("deployment/sign");
   // The snapshot has a task whose devices have yet to do their part.
   for (const device of fleet.devices) await device.killUpdater();
   await run("task run patch --group edge --yes");
@@ -126,6 +127,8 @@ Deno.test("no device goes back when the server returns to a snapshot, before the
   for (const device of fleet.devices) device.startUpdater();
   await untilSaid("get task patch", /Complete/);
   await waitUntil("the late device's container", () => containersOf("late").length > 0, WAIT_MS);
+  await run("delete deployment sign --yes");
+  for (const id of IDS) await waitUntil(`${id} to remove sign`, () => containersOf(id).length === 1, WAIT_MS);
   const current = [deployment(2), release("1.2.0", second)];
   await apply(...current);
   await untilReady("release/agent");
@@ -156,6 +159,11 @@ Deno.test("no device goes back when the server returns to a snapshot, before the
   const reverted =
     /revert deployment\/till to the snapshot's older version .* on 3 devices \(late, online, restarted\)/;
   assertStringIncludes(await untilSaid("nats resume --dry-run", reverted), "from 1.2.0 to 1.1.0");
+  const revived = /start the containers of deployment\/sign on \d devices \([^)]*online, restarted\)/;
+  await untilSaid("nats resume --dry-run", revived);
+  await untilSaid("wait deployment/sign --for condition=Ready --timeout 0", /timed out .* gone back to a snapshot/);
+  await untilSaid("deployment status sign", /ServerWentBack: /);
+  await run("delete deployment sign --yes");
 
   await apply(...current);
   await run("nats resume --yes");
