@@ -3,7 +3,8 @@
  * key holds the generation document: a version counter and the number of entries.
  *
  * If that document is missing or its number differs from the number of entries found, a snapshot can add and change
- * deployments, but cannot remove any. This keeps a lost or restored bucket from stopping workloads.
+ * deployments, but removes only those that another has superseded. This keeps a lost or restored bucket from stopping
+ * workloads.
  *
  * @module
  */
@@ -51,7 +52,7 @@ export interface DesiredState {
   readonly entries: ReadonlyMap<string, DesiredStateEntry>;
   /** The error for each deployment that could not be decoded in the latest read from NATS, by deployment id. */
   readonly unreadable: ReadonlyMap<string, string>;
-  /** Whether the latest list of deployments from NATS is known to be complete. The agent removes none unless it is. */
+  /** Whether the latest list of deployments from NATS is known to be complete, so that a missing one was removed. */
   readonly whole: boolean;
 }
 
@@ -66,7 +67,7 @@ export interface DesiredChange {
    * incomplete.
    */
   readonly kept: readonly string[];
-  /** Why the desired state read from NATS might be incomplete. If set, the agent must not remove deployments. */
+  /** Why the desired state read from NATS might be incomplete. If set, a missing deployment may still be wanted. */
   readonly incomplete?: string;
 }
 
@@ -167,6 +168,14 @@ function incompleteness(
   return `the generation is ${generation.generation}, but was already ${desiredState.generation}`;
 }
 
+/**
+ * Whether one of the entries runs containers under this deployment name. Names are unique in a fleet, so such an entry
+ * supersedes any deployment of that name that has no entry, such as one from before a loss of data.
+ */
+export function claimsName(entries: DesiredState["entries"], name: string): boolean {
+  return entries.values().some((entry) => entry.name === name && entry.workload.kind === "containers");
+}
+
 export function applySnapshot(desiredState: DesiredState, snapshot: DesiredSnapshot): DesiredChange {
   const incomplete = incompleteness(desiredState, snapshot);
   const entries = new Map(snapshot.entries);
@@ -174,7 +183,8 @@ export function applySnapshot(desiredState: DesiredState, snapshot: DesiredSnaps
   const kept: string[] = [];
   for (const [token, entry] of desiredState.entries) {
     if (entries.has(token)) continue;
-    const stays = incomplete !== undefined || snapshot.unreadable.has(token);
+    const mayBeWanted = incomplete !== undefined && !claimsName(snapshot.entries, entry.name);
+    const stays = mayBeWanted || snapshot.unreadable.has(token);
     if (stays) entries.set(token, entry);
     (stays ? kept : removed).push(token);
   }

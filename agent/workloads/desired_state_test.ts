@@ -3,6 +3,7 @@ import { FleetError } from "../../contracts/core/errors.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
+import { containerOf, entryDocument } from "../../testing/samples/workload_samples.ts";
 import {
   applySnapshot,
   type DesiredState,
@@ -96,3 +97,16 @@ for (const extra of [-1, 0, 1]) {
     else assertEquals(assertThrows(read, FleetError).code, "E_DESIRED_TOO_MANY");
   });
 }
+
+Deno.test("applySnapshot() needs no generation to drop a deployment whose name another one has taken", () => {
+  const sign = (digit: number, more = {}) => ({
+    key: `${DEVICE_ID}.${uuidOf(digit)}`,
+    value: bytesOf({ ...entryDocument(digit, [containerOf("app")], 1, "sign"), ...more }),
+  });
+  const before = apply(NO_DESIRED_STATE, entry(A), sign(2), generation(5, 2)).desiredState;
+  const { kept, removed } = apply(before, sign(3));
+  assertEquals([removed, kept], [[B], [A]]);
+  assertEquals(apply(before, sign(2), sign(3)).removed, []);
+  // An entry that runs nothing is no replacement.
+  assertEquals(apply(before, sign(3, { schema: 99 })).removed, []);
+});

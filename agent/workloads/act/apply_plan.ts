@@ -107,8 +107,8 @@ async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<Upkeep
  */
 async function applyRemovals(slots: readonly SlotPlan[], options: PlanOptions): Promise<Map<SlotPlan, Applied>> {
   const { desiredState, gate, stopContainers } = options;
-  const removed = slots.map(({ owner }) => owner.deploymentId).filter((id) => isRemoved(desiredState(), id));
-  const isCancelled = () => removed.some((id) => desiredState().entries.has(id));
+  const removed = slots.filter(({ owner }) => isRemoved(desiredState(), owner));
+  const isCancelled = () => removed.some(({ owner }) => desiredState().entries.has(owner.deploymentId));
   const stops = slots.flatMap(({ steps }) => steps.filter((step) => step.kind === "stop"));
   const stopped = await gate.run(() => stopContainers(stops, isCancelled));
   const results = new Map<SlotPlan, Applied>();
@@ -145,11 +145,11 @@ async function fetchAll(deploymentId: string, { upkeep }: PassPlan, options: Pla
 
 function remember(slot: SlotPlan, applied: Applied, options: PlanOptions): void {
   const { changes, clock, desiredState, log, restarts, upkeepAttempts } = options;
-  const { container, deployment, deploymentId } = slot.owner;
+  const { container, deployment } = slot.owner;
   const nowMs = clock.monotonicMs();
   if (applied.kind === "done") {
     upkeepAttempts.recordSuccess(slot, nowMs, restarts.longestPauseMsOf(slot));
-    if (isRemoved(desiredState(), deploymentId)) changes.attempts.retryStarts(nowMs);
+    if (isRemoved(desiredState(), slot.owner)) changes.attempts.retryStarts(nowMs);
     const steps = slot.steps.map(({ kind }) => kind).join(" ");
     log.state(`slot ${slot.key}`, "container changed", { deployment, container, steps });
   }
@@ -174,7 +174,7 @@ async function applyChanges(plan: PassPlan, touched: ReadonlySet<string>, option
       continue;
     }
     const isTooLate = () => changes.isTooLate(change, plan.desired);
-    const isLeaving = () => isRemoved(options.desiredState(), change.deploymentId);
+    const isLeaving = () => isRemoved(options.desiredState(), change);
     const applied = await changes.apply(change, {
       ...options,
       isLeaving,

@@ -126,7 +126,7 @@ export class DeploymentChanges {
   }
 
   #followRemovals({ desired, slots, stopping }: PassPlan): void {
-    const owners = slots.map(({ owner }) => owner).filter(({ deploymentId }) => isRemoved(desired, deploymentId));
+    const owners = slots.map(({ owner }) => owner).filter((owner) => isRemoved(desired, owner));
     this.#leaving = new Map(owners.map(({ deployment: name, deploymentId: id }) => {
       const containers = this.#records.get(id)?.current?.containers ?? this.#leaving.get(id)?.containers;
       return [id, { name, containers, isStopping: stopping.has(id) || this.#trials.has(id) }];

@@ -55,6 +55,8 @@ export interface Outgoing {
 
 export interface ChangePlan {
   readonly deploymentId: string;
+  /** The deployment's name. */
+  readonly deployment: string;
   readonly workload: Workload;
   /** The workload in service. Undefined if the agent has no record of it. */
   readonly replaced: Workload | undefined;
@@ -132,6 +134,7 @@ export function planChange(
   const dropped = [...leavingSlots(leaving), ...gone].filter(({ key }) => incoming.every((slot) => slot.key !== key));
   return {
     deploymentId,
+    deployment: record.name,
     workload,
     replaced: current,
     revision: takenBack?.revision ?? revisionOf(workload),

@@ -15,7 +15,7 @@ import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { ownershipOf } from "../container_labels.ts";
-import type { DesiredState } from "../desired_state.ts";
+import { claimsName, type DesiredState } from "../desired_state.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
 import {
   reconcileRecord,
@@ -98,7 +98,8 @@ export function planContainers(
   const slots: SlotPlan[] = [];
   for (const deploymentId of new Set([...desiredState.entries.keys(), ...records.keys(), ...own.keys()])) {
     const found = own.get(deploymentId) ?? [];
-    if (isRemoved(desiredState, deploymentId)) {
+    const deployment = records.get(deploymentId)?.name ?? found[0]?.owner.deployment;
+    if (deployment !== undefined && isRemoved(desiredState, { deployment, deploymentId })) {
       slots.push(...leavingSlots(found));
       continue;
     }
@@ -153,9 +154,15 @@ function asUnstarted(job: Own): Own {
   return { ...job, container: { ...job.container, phase: "created" } };
 }
 
-/** Whether a deployment was removed from the device. Only a complete snapshot without the deployment proves that. */
-export function isRemoved({ entries, unreadable, whole }: DesiredState, deploymentId: string): boolean {
-  return whole && !entries.has(deploymentId) && !unreadable.has(deploymentId);
+/**
+ * Whether a deployment was removed from the device. A missing entry proves that only if the snapshot is complete, or if
+ * another deployment has taken the name.
+ */
+export function isRemoved(
+  { entries, unreadable, whole }: DesiredState,
+  { deployment, deploymentId }: { readonly deployment: string; readonly deploymentId: string },
+): boolean {
+  return !entries.has(deploymentId) && !unreadable.has(deploymentId) && (whole || claimsName(entries, deployment));
 }
 
 /**

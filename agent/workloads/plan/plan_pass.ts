@@ -140,7 +140,7 @@ function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPl
  * `record.switching.next` set.
  */
 function isUnwanted(onTrial: ChangePlan, desired: DesiredState, plan: ContainerPlan): boolean {
-  if (isRemoved(desired, onTrial.deploymentId)) return true;
+  if (isRemoved(desired, onTrial)) return true;
   const { record, revision } = plan.deployments.get(onTrial.deploymentId) ?? {};
   const isSuperseded = revision !== undefined && revision !== onTrial.revision;
   return isSuperseded && record?.switching?.next === undefined;

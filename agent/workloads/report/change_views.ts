@@ -44,7 +44,7 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
   const changes = changesOf(plan, facts.trials);
   const shown = changes.filter((change) => !change.isGoingBack || !rollbackOf(change.deploymentId, plan, facts));
   const slots = slotsAfter(plan.slots, shown)
-    .filter(({ owner: { deploymentId } }) => desired.entries.has(deploymentId) || isRemoved(desired, deploymentId));
+    .filter(({ owner }) => desired.entries.has(owner.deploymentId) || isRemoved(desired, owner));
   const views = deploymentViews(desired, { ...plan, slots }, slotFactsDuring(changes, plan, facts, serving));
   return views.map((view) => {
     const id = view.deploymentId;

@@ -75,7 +75,8 @@ export class StatusPublisher {
    * Sets the statuses to publish, and wakes the publisher if they have changed.
    *
    * @param views The status of every deployment that should run or still has containers
-   * @param whole Whether `views` is complete. If so, published statuses that it does not list are deleted
+   * @param whole Whether `views` is complete. If so, published statuses that it does not list are deleted. Otherwise
+   * only those are deleted whose name another deployment has taken
    */
   show(views: readonly DeploymentView[], whole: boolean): void {
     if (this.#whole === whole && JSON.stringify(views) === JSON.stringify(this.#views)) return;
@@ -164,9 +165,9 @@ export class StatusPublisher {
       published.add(view.deploymentId);
       await this.#write(bucket, view);
     }
-    if (!whole) return;
     const known = new Set(views.map(({ deploymentId }) => deploymentId));
-    for (const deploymentId of [...published].filter((id) => !known.has(id))) {
+    const isSuperseded = (id: string) => views.some(({ name }) => name === this.#latest.get(id)?.name);
+    for (const deploymentId of [...published].filter((id) => !known.has(id) && (whole || isSuperseded(id)))) {
       await bucket.delete(deploymentStatusKey(this.#options.deviceId, deploymentId));
       published.delete(deploymentId);
       this.#documents.delete(deploymentId);

@@ -247,3 +247,14 @@ Deno.test("a server that has gone back loses the status of a removed deployment 
     });
   }
 });
+
+Deno.test("StatusPublisher deletes the status of a superseded deployment, also if the list is incomplete", () =>
+  World.use(async (world, statuses) => {
+    const [other, successor] = [uuidOf(2), uuidOf(3)];
+    statuses.show([READY, { ...READY, deploymentId: other, name: "other" }], true);
+    await world.clock.advance(1_000);
+    statuses.show([{ ...READY, deploymentId: successor }], false);
+    await world.clock.advance(1_000);
+    const found = await Promise.all([A, other, successor].map((id) => world.status(id)));
+    assertEquals(found.map((status) => status?.name), [undefined, "other", "web"]);
+  }));
