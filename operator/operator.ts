@@ -133,6 +133,7 @@ export class Operator {
       isLost,
       requireGroupsNotLost: (device) => requireGroupsNotLost(context.groups, deployments, device),
       otherFacts: (id) => ({
+        awaitsGeneration: deployments.awaitsGeneration(id),
         desiredSchema: deployments.desiredSchemaOf(id),
         entryAtMs: deployments.unansweredAtMs(id),
         workloadHealth: deployments.healthOf(id),

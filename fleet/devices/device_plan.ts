@@ -74,6 +74,8 @@ export interface DeviceFacts {
   readonly upgrade: UpgradeStatusReport | null;
   /** When the device was last sent a deployment change that it has not reported on yet. */
   readonly entryAtMs?: number | undefined;
+  /** Whether the device has no generation document yet, and reports no deployment that the operator lacks. */
+  readonly awaitsGeneration?: boolean | undefined;
   /** The highest schema among the entries of the device's desired state. */
   readonly desiredSchema?: number | undefined;
   /** The health of the device's deployments, if it has any. */
@@ -200,7 +202,8 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     sharedIdSince,
     conditions: deviceConditions(facts, desired, { sharedIdSince, hold, damage, isReplaced: replacedAtMs !== null }),
   });
-  const withPast = withAbsences(previous, withEarlierFailures(freedByResume(reported, facts), previous, release));
+  const unblocked = withoutWaitForWaves(freedByResume(reported, facts), facts);
+  const withPast = withAbsences(previous, withEarlierFailures(unblocked, previous, release));
   const withHealth = withApplications(withPast, previous, facts.workloadHealth, nowMs);
   const status = withMetered(withEarlierAgents(withGoodBinaries(withHealth, previous), previous), facts);
   const isNewDamage = damage !== undefined && conditionOf(device, "AgentDamaged") === undefined;
@@ -362,6 +365,18 @@ function deviceConditions(
     });
   }
   return conditions;
+}
+
+/**
+ * Drops the report that the desired state is incomplete while the operator itself withholds the generation, as it does
+ * until the device has had its waves. The report stays if the device has sent it since an entry that it has not
+ * answered, because it may then be unable to download that entry.
+ */
+function withoutWaitForWaves(status: DeviceStatus, facts: DeviceFacts): DeviceStatus {
+  const { awaitsGeneration, entryAtMs = 0, heartbeat } = facts;
+  if (!awaitsGeneration || status.step !== undefined || !isBlockedBy(status, "desired-state")) return status;
+  const lacksEntry = entryAtMs > 0 && (heartbeat?.receivedAtMs ?? 0) > entryAtMs;
+  return lacksEntry ? status : defined({ ...status, ...withoutCause(status, "desired-state") });
 }
 
 /** Drops the report that the server has gone back if a resume has followed it. An offline device cannot take it back. */

@@ -15,11 +15,12 @@ import { place, type PlacementSubject } from "../../contracts/resources/placemen
 import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import type { StoredMetadata } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type {
-  DeploymentFacts,
-  GenerationFacts,
-  PlacedDeployment,
-  StoredDesiredState,
+import {
+  type DeploymentFacts,
+  type GenerationFacts,
+  type PlacedDeployment,
+  reportsUnknown,
+  type StoredDesiredState,
 } from "../../fleet/deployments/desired_plan.ts";
 import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import { type WorkloadHealth, workloadHealth } from "../../fleet/deployments/health.ts";
@@ -51,6 +52,8 @@ interface DeviceRecord extends StoredDesiredState {
   generation: GenerationFacts | null;
   readonly reports: Map<string, CachedReport>;
   health: WorkloadHealth | undefined;
+  /** Whether the device awaits its first generation, and has answered all its entries. */
+  onlyWaits: boolean;
 }
 
 /**
@@ -150,13 +153,23 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return workloadHealth([...entries.keys(), ...unlisted].map((uid) => [entries.get(uid)?.content, reports.get(uid)]));
   }
 
-  /** Notes a device's present {@link healthOf}, and returns whether it has changed since the last call. */
+  /** Whether a device has no generation yet, and will get one without anybody applying a lost deployment. */
+  awaitsGeneration(id: string): boolean {
+    const stored = this.desiredState(id);
+    return stored.generation === null && !reportsUnknown(stored, this.reports(id), this);
+  }
+
+  /**
+   * Notes a device's present {@link healthOf}, and whether it only waits for its generation. Returns whether either has
+   * changed since the last call.
+   */
   noteHealth(id: string): boolean {
     const record = this.#devices.get(id);
     if (record === undefined) return true;
-    const before = record.health;
+    const { health, onlyWaits } = record;
     record.health = this.healthOf(id);
-    return record.health !== before;
+    record.onlyWaits = this.awaitsGeneration(id) && this.unansweredAtMs(id) === 0;
+    return record.health !== health || record.onlyWaits !== onlyWaits;
   }
 
   /** The highest schema among the entries of a device's desired state. 0 if there is none. */
@@ -300,7 +313,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   #ensureRecord(id: string): DeviceRecord {
     let record = this.#devices.get(id);
     if (record === undefined) {
-      record = { entries: new Map(), generation: null, reports: new Map(), health: undefined };
+      record = { entries: new Map(), generation: null, reports: new Map(), health: undefined, onlyWaits: false };
       this.#devices.set(id, record);
     }
     return record;

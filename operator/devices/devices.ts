@@ -69,6 +69,7 @@ export interface DevicesContext extends OperatorContext {
     id: string,
   ) => Pick<
     DeviceFacts,
+    | "awaitsGeneration"
     | "desiredSchema"
     | "entryAtMs"
     | "workloadHealth"

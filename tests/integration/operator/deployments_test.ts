@@ -5,6 +5,8 @@ import { SecretStore } from "../../../fleet/secrets/secret_store.ts";
 import { connectAdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
+import { ScriptedWorkloads } from "../../../testing/scripted/scripted_workloads.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
@@ -151,4 +153,34 @@ Deno.test("operator on NATS: deployments work on a server that denies the bucket
   await world.deployment("web");
   await world.untilTold("d1", ["web 1"]);
   await assertRejects(() => new SecretStore(world.bus).list(), FleetError, "install.sh --control-plane");
+});
+
+testOnNats("a device that only waits for a deployment is not blocked, unless more is amiss", async (world) => {
+  await world.deployment("till", { paused: true });
+  await world.operator();
+  const [device, workloads] = [new ScriptedDevice(world.bus, "d1"), new ScriptedWorkloads(world.bus, "d1")];
+  const report = (text: string) =>
+    device.heartbeat({ blocked: `desired-state: ${text}; disk: full`, blockedBy: ["desired-state", "disk"] });
+  const blockedBy = (...causes: string[]) =>
+    world.until("Device", "d1", ({ status }) => status?.blockedBy?.join() === causes.join());
+  await device.publishInfo();
+  await report("removing nothing");
+  await world.groups("d1", ["edge"]);
+  assertEquals((await blockedBy("disk")).status?.blocked, "disk: full");
+
+  // The device runs a deployment that somebody has yet to apply again.
+  await workloads.publish(crypto.randomUUID(), "ready", { name: "sign", generation: 1 });
+  await blockedBy("desired-state", "disk");
+  await world.deployment("sign");
+  await blockedBy("disk");
+
+  await waitUntil("the entry", async () => (await world.told("d1")).entries.length === 1);
+  let failures = 0;
+  await waitUntil("the failed download", async () => {
+    await report(`a download keeps failing (${++failures})`);
+    return (await world.store.get("Device", "d1"))?.status?.blockedBy?.length === 2;
+  });
+  await workloads.take();
+  await blockedBy("disk");
+  assertEquals(await world.told("d1"), { entries: ["sign 1"], count: null });
 });
