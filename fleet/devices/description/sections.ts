@@ -225,14 +225,14 @@ function savedEditsOf({ deployments, device, nowMs, placed }: DeviceDetails): Bl
   return savedEditsSection(device.metadata.name, statuses, placed, nowMs);
 }
 
-function deploymentsBlock({ deployments: { found, problem }, nowMs }: DeviceDetails): Block {
+function deploymentsBlock({ deployments: { found, isUncounted, problem }, nowMs }: DeviceDetails): Block {
   if (problem !== undefined) return problemBlock("unavailable", problem);
   return tableBlock(found, [
     {
       title: "NAME",
       cell: (row) => reportedValue(row.desired)?.name ?? reportedValue(row.status)?.name ?? row.deploymentId,
     },
-    { title: "DESIRED", cell: desiredCell },
+    { title: "DESIRED", cell: (row) => desiredCell(row, isUncounted) },
     ...deploymentStatusColumns(nowMs, isReportOutdated),
   ]);
 }
@@ -243,9 +243,11 @@ export function isReportOutdated({ desired, entry, status }: DeploymentOnDevice)
     entryState(entry ?? { generation: desired.value.generation }, foundReport({ status })) === "pending";
 }
 
-function desiredCell({ desired }: DeploymentOnDevice): CellValue {
+function desiredCell({ desired }: DeploymentOnDevice, isUncounted = false): CellValue {
   if (desired.kind === "value") return `generation ${desired.value.generation}`;
-  return desired.kind === "unreadable" ? toned("unreadable", "bad") : toned("to remove", "busy");
+  if (desired.kind === "unreadable") return toned("unreadable", "bad");
+  // A device without a generation removes nothing, and may only be waiting for this deployment's wave.
+  return toned(isUncounted ? "kept for now" : "to remove", "busy");
 }
 
 type AnyUpgradeStatus = AgentUpgradeStatus | SystemUpgradeStatus;

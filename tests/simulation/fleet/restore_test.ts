@@ -281,6 +281,7 @@ Deno.test("a device that lacks a paused deployment removes no other, and its des
     await advice(),
     `The device keeps ${neighbour}, and removes no deployment, until it has received ${web}`,
   );
+  assertStringIncludes((await world.fleetctl("describe device d1")).out, "kept for now");
 
   await world.command(`deployment resume ${web}`);
   await world.run(45);
