@@ -260,15 +260,23 @@ export class Admin {
     if (reason === "WaveFailed") {
       // This takes two unrelated mishaps: a mistyped secret restarts soaking containers, and a restore forgets why.
       if (kind === "deployment" && this.#failedByTypoBeforeRestore(device)) return true;
-      const started = truth.starts.filter((one) => one.kind === kind && one.atMs > this.#finishedAtMs);
-      const gone = new Set(started.map(({ machine }) => machine.id).filter(wasTakenAway));
-      return wasTakenAway(device) && 2 * gone.size > FIRST_WAVE_SIZE;
+      const gone = this.#startedLately(kind).filter(({ id }) => wasTakenAway(id));
+      return wasTakenAway(device) && 2 * gone.length > FIRST_WAVE_SIZE;
     }
     const canary = world.machines.get(device);
     if (canary === undefined || !reason.startsWith("Canary")) return false;
     const reboots = canary.bootedAtMs.filter((atMs) => atMs > this.#finishedAtMs).length;
     const hasFailed = (canary.failedAtMs[kind] ?? 0) > this.#finishedAtMs || truth.failing(kind).includes(canary);
     return hasFailed || reboots >= 2 || wasTakenAway(device) || lost.has(canary);
+  }
+
+  /** The devices that have begun a change since everything last finished. In a round, a new secret alone is a change. */
+  #startedLately(kind: Kind): Machine[] {
+    const { chronicle, machines, truth } = this.#stage;
+    const starts = truth.starts.filter((one) => one.kind === kind && one.atMs > this.#finishedAtMs);
+    const tookSecret = ({ changed }: Machine) => (changed.secret?.fromMs ?? 0) > this.#finishedAtMs;
+    const inRound = chronicle.isOfValues[kind] ? machines.filter(tookSecret) : [];
+    return [...new Set([...starts.map(({ machine }) => machine), ...inRound])];
   }
 
   /** Whether a mistyped secret caused a device's last failure, after everything had last finished and before a restore. */

@@ -14,6 +14,8 @@ import type { World } from "./world.ts";
 export class Chronicle {
   /** The rollouts as their statuses show them. */
   readonly rollouts: Partial<Record<Kind, RolloutStatus | undefined>> = {};
+  /** Whether that rollout is a round of secrets and labels. */
+  readonly isOfValues: Partial<Record<Kind, boolean>> = {};
   readonly heldSinceMs: Partial<Record<Kind, number>> = {};
   /** Whether `fleetctl wait` would take the present spec for ready. */
   readonly isReady: Partial<Record<Kind, boolean>> = {};
@@ -50,7 +52,8 @@ export class Chronicle {
       const isDemoted = before?.phase === "Observing" && rollout?.phase === "Waves" &&
         before.startedAt === rollout.startedAt;
       if (isDemoted) this.demoted.add(this.#truth.wishes[kind]?.content);
-      this.#notePhase(kind, rollout, status !== undefined && "valueChange" in status);
+      this.isOfValues[kind] = status !== undefined && "valueChange" in status;
+      this.#notePhase(kind, rollout, this.isOfValues[kind]);
       hasHoldBegun = this.#noteHold(kind, before?.hold, rollout?.hold) || hasHoldBegun;
     }
     return hasHoldBegun;

@@ -17,3 +17,6 @@ testSeeds([2701613]);
 
 // A first wave waits for a health check that never passes.
 testSeeds([3100592]);
+
+// A narrower selector takes away most of a secret's first wave, including devices that took nothing but the secret.
+testSeeds([6000158]);
