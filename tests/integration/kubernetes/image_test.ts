@@ -115,8 +115,10 @@ Deno.test({
 
     const fleet = `/apis/${API_VERSION}/namespaces/${NAMESPACE}`;
     const schedule = sampleOf("TaskSchedule");
-    schedule.spec.runRequestedAt = new Date().toISOString();
     await server.must("POST", `${fleet}/taskschedules`, schedule);
+    // The operator ignores a request that is older than its schedule.
+    const request = { spec: { runRequestedAt: new Date().toISOString() } };
+    await server.must("PATCH", `${fleet}/taskschedules/${schedule.metadata.name}`, request);
     const firstRun = async () => (await server.must("GET", `${fleet}/taskruns`)).items[0];
     await until("the schedule's run", async () => (await firstRun())?.status?.reason === "NoTargets");
 
