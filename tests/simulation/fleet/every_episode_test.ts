@@ -20,3 +20,6 @@ testSeeds([3100592]);
 
 // A narrower selector takes away most of a secret's first wave, including devices that took nothing but the secret.
 testSeeds([6000158]);
+
+// A device that is retired and reinstated during a hold goes on with the bad workload that it had.
+testSeeds([6000236]);

@@ -99,7 +99,16 @@ export class HarmReferee {
     return this.#truth.wishes.deployment?.targets.has(id) ?? false;
   }
 
-  #judgeStart({ content, kind, machine, revision, wasFailing }: Start): void {
+  /** Whether a reinstated device goes on with the workload that it had. An older one might not read its data. */
+  #resumesAfterRetirement(start: Start): boolean {
+    const { reinstatedAtMs, starts } = this.#truth;
+    const { content, kind, machine } = start;
+    const last = starts.slice(0, starts.indexOf(start)).findLast((one) => one.machine === machine && one.kind === kind);
+    return kind !== "release" && last?.content === content && last.atMs < (reinstatedAtMs.get(machine.id) ?? 0);
+  }
+
+  #judgeStart(start: Start): void {
+    const { content, kind, machine, revision, wasFailing } = start;
     const [flaw, wish] = [machine.flawOf(content), this.#truth.wishes[kind]];
     if (flaw === undefined || wish?.content !== content) return;
     // A device that has its place already tries again with a corrected secret.
@@ -107,6 +116,7 @@ export class HarmReferee {
       one.machine === machine && one.content === content && one.revision === revision
     );
     const isAllowed = (kind !== "release" && wasFailing && attempts.length > 1) ||
+      this.#resumesAfterRetirement(start) ||
       !isPlainlyBad(this.#world, this.#truth, kind);
     assert(isAllowed, `${machine.id} takes ${kind} ${content}, long after it began to harm devices`);
     // A download that fails harms nobody. It must stop all the same if it fails everywhere.

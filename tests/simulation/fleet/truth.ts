@@ -52,6 +52,8 @@ export class Truth {
   /** The devices that a person has put on hold. */
   onHold: ReadonlySet<string> = new Set();
   canaries: ReadonlySet<string> = new Set();
+  /** When each device's last retirement was undone. */
+  readonly reinstatedAtMs = new Map<string, number>();
   /** The devices that came and went regularly before any change. */
   readonly restless = new Set<Machine>();
   /** The last moment at which no operator ran. */
@@ -62,6 +64,7 @@ export class Truth {
   /** Since when one operator has run, and NATS has kept the heartbeats. */
   watchedSinceMs = 0;
   releaseRetriedAtMs = 0;
+  #retired: ReadonlySet<string> = new Set();
   readonly #world: World;
   readonly #ongoing = new Map<Machine, Partial<Record<Trouble["symptom"], Trouble | undefined>>>();
 
@@ -77,6 +80,9 @@ export class Truth {
       new Set(devices.filter(matches).map(({ metadata }) => metadata.name));
     this.onHold = idsOf(({ spec }) => spec.hold !== undefined && spec.retired === undefined);
     this.canaries = idsOf(({ metadata }) => metadata.labels?.canary === "true");
+    const retired = idsOf(({ spec }) => spec.retired !== undefined);
+    for (const id of this.#retired.difference(retired)) this.reinstatedAtMs.set(id, this.#world.nowMs());
+    this.#retired = retired;
     const before = this.wishes;
     this.wishes = {};
     for (const kind of KINDS) {
