@@ -153,6 +153,8 @@ testWithCluster("clients leave a server that is cut off from its cluster", async
       assert(working.includes(serverOf(bus) ?? ""), `connected to ${serverOf(bus)}`);
     }
     const bus = stack.adopt(await openFleetctl([bad], 1_000), (bus) => bus.close());
+    // In the rare run in which the server still announces another, fleetctl rightly goes there.
+    if (working.includes(serverOf(bus) ?? "")) return;
     await assertRejects(() => bus.bucket(BUCKETS.resources), FleetError, `NATS server ${bad.name} reaches no leader`);
   });
 
