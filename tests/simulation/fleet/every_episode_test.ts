@@ -18,6 +18,9 @@ testSeeds([2701613]);
 // A first wave waits for a health check that never passes.
 testSeeds([3100592]);
 
+// A deployment silences one whole site, which has most of the canaries.
+testSeeds([6000257]);
+
 // A narrower selector takes away most of a secret's first wave, including devices that took nothing but the secret.
 testSeeds([6000158]);
 

@@ -35,8 +35,11 @@ export function isPlainlyBad(world: World, truth: Truth, kind: Kind): boolean {
   if (flaw.symptom === "crashes") return true;
   if (isHiddenByOutage(world, truth, started, wish.sinceMs)) return false;
   const areMostOf = (machines: readonly Machine[]) => 2 * victims.length > machines.length;
-  if (areMostOf(started)) return true;
-  // Nobody can tell a flaw that silences one site from a power cut there.
+  // Nobody can tell a flaw that silences one site from a power cut there. If the whole site is dark and the change runs
+  // elsewhere, that holds even for a site with most of the changed devices.
+  const sites = new Set(victims.map(({ traits }) => traits.site));
+  const isSiteDark = sites.size === 1 && !targets.some(({ isOnline, traits }) => isOnline && sites.has(traits.site));
+  if (areMostOf(started) && !(isSiteDark && started.some(({ isOnline }) => isOnline))) return true;
   const bySite = Math.max(...Map.groupBy(victims, ({ traits }) => traits.site).values().map(({ length }) => length));
   if (bySite >= HARMED_MIN && victims.length - bySite < HARMED_MIN) return false;
   const waiting = targets.filter((machine) => machine.isOnline && !started.includes(machine));
