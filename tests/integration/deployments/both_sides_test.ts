@@ -97,6 +97,8 @@ test("an agent that was offline applies the changes that it missed", async ({ en
   await world.deployment("old", workload(containerOf("app")));
   await world.deployment("kept", workload(containerOf("app")));
   await untilReported(fixture.operator, ["kept 1 ready", "old 1 ready"]);
+  // The first generation follows the reports, and would otherwise wait for a report about the new deployment too.
+  await world.untilCounted(DEVICE_ID, ["kept 1", "old 1"]);
   const kept = engine.all.find(({ name }) => name === "kept.app");
   await life.stop();
   await world.store.delete("FleetDeployment", "old");
