@@ -1,10 +1,12 @@
-# The two checks of a trial: the agent becomes ready, and apt could fetch a correction. Each sets $cause if it fails.
+# The checks of a trial: the agent becomes ready, NATS answers, and apt could fetch a correction. Each sets $cause if it
+# fails.
 
 # How long either set of files has to pass both checks, in seconds. The time counts from the start of the guard's service,
 # which is among the first units of a boot. The lab lowers it.
 TRIAL_SECONDS=${TRIAL_SECONDS:-600}
 # Each try of apt costs metered data.
 APT_POLL_SECONDS=10
+SELF_TEST_UNIT=fleet-trial-self-test.service
 
 run_agent_check() {
   let_boot_continue
@@ -19,6 +21,52 @@ run_agent_check() {
 }
 
 has_boot_ended() { is_agent_ready || is_in_emergency_mode; }
+
+# Whether NATS accepts a new login of this device before the uptime $check_end. A ready agent proves nothing, because it
+# stays ready without NATS, and restarting it would cut sessions and exports. So its self-test logs in beside it.
+has_fresh_answer() {
+  left=$((check_end - $(uptime_seconds)))
+  members=$(run_self_test "$((left > 0 ? left : 1))" | tail -n 1 | json_members with-lists) || members=''
+  # Only this one check counts. The others may fail for reasons that cut nobody off, such as a stopped Podman.
+  login=$(printf '%s\n' "$members" | sed -n 's/^\(checks\.[0-9]*\)\.name\t"nats"$/\1/p')
+  [ "$(member "$login.result")" != '"ok"' ] || return 0
+  error=$(member "$login.reason" | sed 's/^"//; s/"$//; s/\\"/"/g' | first_line)
+  cause="the agent got no new answer from NATS${error:+: $error}"
+  return 1
+}
+
+# run_self_test SECONDS: prints the agent's report, unless the time runs out. The unit is a copy of the agent's, with the
+# site's drop-ins, so it has the same user, sandbox and proxy. systemd loads a new unit without a reload.
+run_self_test() {
+  self_test_unit=$root/run/systemd/system/$SELF_TEST_UNIT
+  : >"$work/self-test"
+  mkdir -p -- "${self_test_unit%/*}"
+  cat >"$self_test_unit" <<EOF
+[Unit]
+Description=Self-test of the Harmony Fleet agent for a trial
+DefaultDependencies=no
+CollectMode=inactive-or-failed
+
+[Service]
+$(systemctl cat "$AGENT" | awk '/^[ \t]*\[.*\][ \t]*$/ { is_copied = /\[Service\]/; next } is_copied')
+
+Type=oneshot
+$(printf '%s=\n' ExecCondition ExecStartPre ExecStart ExecStartPost ExecStop ExecStopPost RuntimeDirectory)
+ExecStart=$AGENT_LINK --self-test --config $CONFIG/agent.json
+StandardOutput=file:$work/self-test
+StandardError=journal
+Restart=no
+WatchdogSec=0
+TimeoutStartSec=$1
+TimeoutStopSec=5
+# The report says what has failed.
+SuccessExitStatus=1
+EOF
+  # Unlike a start, a restart also ends a test that a killed guard has left behind.
+  systemctl restart "$SELF_TEST_UNIT" 2>/dev/null || :
+  rm -f -- "$self_test_unit"
+  cat "$work/self-test"
+}
 
 run_apt_check() {
   let_boot_continue

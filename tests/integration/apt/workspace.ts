@@ -33,6 +33,8 @@ export interface Boot {
   readonly agentReadyS?: number;
   /** The agent's status text until it is ready. */
   readonly agentStatus?: string;
+  /** From when NATS no longer answers, although the agent stays ready. */
+  readonly natsLostS?: number;
   /** From when apt reaches the fleet's repository. */
   readonly repositoryS?: number;
   readonly isEmergency?: boolean;
@@ -60,6 +62,7 @@ export interface Boot {
 const HEALTHY: Required<Boot> = {
   agentReadyS: 0,
   agentStatus: "[network] no route to host",
+  natsLostS: NEVER,
   repositoryS: 0,
   isEmergency: false,
   updaterIdleS: 0,

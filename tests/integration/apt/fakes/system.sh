@@ -23,10 +23,20 @@ build() {
   printf '%s' "$text" >"$boot_file.new" && /bin/mv "$boot_file.new" "$boot_file"
 }
 
+# self_test UNIT-FILE: writes the agent's report where the unit sends it. Podman's failure must not matter.
+self_test() {
+  /bin/cp "$1" "$WORKSPACE/self-test.service"
+  login='"result":"ok"'
+  [ "$uptime" -ge "$agentReadyS" ] && [ "$uptime" -lt "$natsLostS" ] || login='"result":"failed","reason":"no route to host"'
+  echo '{"checks":[{"name":"podman","result":"failed"},{"name":"nats",'"$login"'}]}' >"$(sed -n 's/^StandardOutput=file://p' "$1")"
+}
+
 case ${0##*/} in
   systemctl)
     case $* in
       *reboot.target) note reboot ;;
+      restart*self-test*) self_test "$device/run/systemd/system/$2" ;;
+      cat*) cat "$device/etc/systemd/system/$2" "$device/etc/systemd/system/$2.d"/* 2>/dev/null ;;
       restart*) note "$@" ;;
       *ActiveState*fleet-agent*) [ "$uptime" -lt "$agentReadyS" ] || echo active ;;
       *StatusText*) if [ "$uptime" -lt "$agentReadyS" ]; then echo "$agentStatus"; else echo 'agent 1.0.0 is ready'; fi ;;
