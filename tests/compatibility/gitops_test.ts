@@ -64,8 +64,6 @@ async function runEarlierOperator(server: ApiServer, { programs }: EarlierReleas
   await Deno.writeTextFile(config, JSON.stringify({ nats: { servers: [nats.url] }, kubernetes }));
   const args = ["--config", config];
   undo.use(startChild({ command: [programs["fleet-operator"].path, ...args] }));
-  world.device("d1");
-  world.workloads("d1");
   const items = [
     manifest("Device", "d1", { groups: ["edge"] }),
     manifest("AgentRelease", "stable", release({ name: "stable", soakSeconds: 0 }).spec),
@@ -74,6 +72,9 @@ async function runEarlierOperator(server: ApiServer, { programs }: EarlierReleas
     manifest("TaskSchedule", "weekly", sampleOf("TaskSchedule").spec),
   ];
   await fleet.kubectl("apply -f -", { apiVersion: "v1", kind: "List", items });
+  // The operator would create the Device of a running agent itself, in a race with kubectl.
+  world.device("d1");
+  world.workloads("d1");
   await fleet.kubectl("wait --for=condition=Ready agentrelease/stable fleetdeployment/web --timeout=120s");
   await world.until("TaskRun", "nobody", ({ status }) => status?.reason === "NoTargets", WAIT_MS);
   await world.until("TaskSchedule", "weekly", ({ status }) => status?.nextTick !== undefined, WAIT_MS);
