@@ -16,7 +16,7 @@ import type { Endpoints } from "../../lib/bus/nats_settings.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Rereads } from "../reporting/rereads.ts";
-import { NO_GUARD, type OrderGuard } from "../reporting/rewind_guard.ts";
+import type { OrderGuard } from "../reporting/rewind_guard.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
 
 /**
@@ -35,7 +35,7 @@ export interface MovePorts {
 
 interface MoveFollowerOptions extends MovePorts {
   readonly bus: Bus;
-  readonly guard?: OrderGuard;
+  readonly guard: OrderGuard;
   readonly log: Logger;
   readonly rereads: Pick<Rereads, "pause">;
   /**
@@ -73,7 +73,7 @@ export class MoveFollower {
   }
 
   async #follow(signal: AbortSignal): Promise<void> {
-    const { book, bus, guard = NO_GUARD, log, onAdopted, onProblem } = this.#options;
+    const { book, bus, guard, log, onAdopted, onProblem } = this.#options;
     const admission = await guard.admit();
     if (admission === null) return onProblem(null);
     const move = await readMove(this.#bucket ??= await bus.bucket(BUCKETS.settings));

@@ -17,6 +17,7 @@ import {
   type DesiredWrite,
   hasServerGoneBack,
   nextAcceptedCount,
+  type StoredDesired,
   type StoredInfo,
 } from "../../contracts/devices/server_rewind.ts";
 import { pause, WakeUp } from "../../lib/async.ts";
@@ -65,12 +66,6 @@ export interface OrderGuard {
    */
   admit(): Promise<Admission | null>;
 }
-
-/** For a loop that runs without a guard, and follows any server. */
-export const NO_GUARD: OrderGuard = {
-  acceptedEntries: [],
-  admit: () => Promise.resolve({ accept: () => Promise.resolve() }),
-};
 
 /** The guard's fields of the device info. */
 export interface CountReport {
@@ -278,15 +273,22 @@ export class RewindGuard implements OrderGuard {
   }
 
   /**
-   * The newest write or deletion in the device's desired state. Null if the server has ever had the device's info: the
-   * device was then deleted, and an older desired state may only come from a lagging replica.
+   * The device's desired state. Null if the server has ever had the device's info: the device was then deleted, and an
+   * older desired state may only come from a lagging replica.
    */
-  async #readDesiredIfNeverSeen(): Promise<DesiredWrite | null> {
+  async #readDesiredIfNeverSeen(): Promise<StoredDesired | null> {
     if (this.#acknowledged?.desired === undefined) return null;
     const { bus, deviceId } = this.#options;
     try {
       if (await (await bus.bucket(BUCKETS.deviceInfo)).last?.(deviceKey(deviceId))) return null;
-      return await (await bus.bucket(BUCKETS.desiredState)).last?.(desiredStateFilter(deviceId)) ?? null;
+      const [bucket, filter] = [await bus.bucket(BUCKETS.desiredState), desiredStateFilter(deviceId)];
+      const last = await bucket.last?.(filter);
+      if (!last) return null;
+      let oldestAtMs = last.receivedAtMs;
+      await (bucket.withoutValues?.() ?? bucket).snapshot(filter, ({ receivedAtMs }) => {
+        oldestAtMs = Math.min(oldestAtMs, receivedAtMs);
+      });
+      return { lastRevision: last.revision, oldestAtMs };
     } catch (error) {
       if (isFleetError(error, "E_BUS_NO_BUCKET")) return null;
       throw error;

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { BUCKET_SPECS, BUCKETS, generationKey, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
+import { BUCKET_SPECS, BUCKETS, desiredEntryKey, generationKey, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/core/codec.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { deviceInfo } from "../../contracts/devices/device.ts";
@@ -23,7 +23,7 @@ const facts = { version: "1.0.0", form: "script", arch: "x86_64", os, bootId: "b
 /** A server, and a device's disk. */
 async function setUp(isClustered = false) {
   const clock = new FakeClock();
-  const broker = new MemoryBroker();
+  const broker = new MemoryBroker(() => clock.nowMs());
   const bus = broker.connect();
   await bus.ensureBuckets(BUCKET_SPECS, 1, 1);
   const infos = await bus.bucket(BUCKETS.deviceInfo);
@@ -146,6 +146,20 @@ Deno.test("a device refuses a snapshot from before its first connection, also af
   await world.resume();
   await agent.beat();
   assertEquals([await agent.follows(), agent.freed], [true, 1]);
+});
+
+Deno.test("a device refuses a snapshot from before its first connection, although the operator has added to it", async () => {
+  await using world = await setUp();
+  const desired = await world.bus.bucket(BUCKETS.desiredState);
+  await desired.put(desiredEntryKey(ID, "till"), bytesOf({}));
+  const old = await desired.get(desiredEntryKey(ID, "till"));
+  assert(old !== null);
+  const newest = { revision: old.revision + 10, receivedAtMs: old.receivedAtMs + 1 };
+  await (await (await world.start()).guard.admit())?.accept({ entries: ["a".repeat(64)], newest });
+  await world.bus.space.clear(BUCKETS.deviceInfo);
+  await world.clock.advance(60_000);
+  await desired.put(generationKey(ID), bytesOf({}));
+  assertEquals(await (await world.start()).follows(), false);
 });
 
 Deno.test("a device without a device info follows a server that has not gone back", async (t) => {

@@ -18,7 +18,7 @@ import type { Bus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { AgentBounds } from "../config.ts";
 import type { Rereads } from "../reporting/rereads.ts";
-import { type Admission, NO_GUARD, type OrderGuard } from "../reporting/rewind_guard.ts";
+import type { Admission, OrderGuard } from "../reporting/rewind_guard.ts";
 import { IntentCache, type IntentCacheOptions, type IntentHeader, type IntentSource } from "./intent_cache.ts";
 import { type Deferral, DEFERRALS, type UpdaterClient, type UpdaterMonitor } from "./updater_client.ts";
 
@@ -177,7 +177,7 @@ export interface ReconcilerOptions extends IntentCacheOptions {
   readonly bus: Pick<Bus, "bucket" | "connected" | "clockSkewMs">;
   readonly client: UpdaterClient;
   readonly rereads: Rereads;
-  readonly guard?: OrderGuard;
+  readonly guard: OrderGuard;
   /**
    * Whether the agent's startup has got far enough to handle upgrades. The loop also runs before that, while the agent
    * waits for Podman. Default true.
@@ -236,7 +236,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
 
   /** Null while the server has gone back, so that its intents must be ignored. @throws {FleetError} `E_BUS_*` */
   protected admit(): Promise<Admission | null> {
-    return (this.#options.guard ?? NO_GUARD).admit();
+    return this.#options.guard.admit();
   }
 
   /** Called when the updater stops being busy. Ends the retry delay of each intent that it has temporarily refused. */

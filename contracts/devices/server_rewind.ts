@@ -23,6 +23,14 @@ export interface DesiredWrite {
   readonly receivedAtMs: number;
 }
 
+/** A device's desired state as the server has stored it. */
+export interface StoredDesired {
+  /** The revision of the newest write or deletion. */
+  readonly lastRevision: number;
+  /** The time of the oldest write that still stands. The newest may be the operator's, from after the server's return. */
+  readonly oldestAtMs: number;
+}
+
 /** The newest count that the server has certainly written to its disk, and the device info that had it. */
 export interface AcknowledgedInfo extends StoredInfo {
   readonly accepted: number;
@@ -36,19 +44,19 @@ export interface AcknowledgedInfo extends StoredInfo {
  *
  * @param stored Null if the server has none. That alone proves nothing, because the server may have lost its data
  * @param acknowledged Undefined on a new device
- * @param desired The newest write or deletion in the device's desired state, on a server that has never had its info
+ * @param desired The device's desired state, on a server that has never had its info
  */
 export function hasServerGoneBack(
   stored: StoredInfo | null,
   acknowledged: AcknowledgedInfo | undefined,
-  desired: DesiredWrite | null = null,
+  desired: StoredDesired | null = null,
 ): boolean {
   if (acknowledged === undefined) return false;
   if (stored === null) {
     const counted = acknowledged.desired;
     if (desired === null || counted === undefined) return false;
     // Revisions start over in a new bucket, and the server's clock can be set back, so both must say that it is older.
-    return desired.revision < counted.revision && desired.receivedAtMs < counted.receivedAtMs;
+    return desired.lastRevision < counted.revision && desired.oldestAtMs < counted.receivedAtMs;
   }
   if (stored.accepted !== undefined) return stored.accepted < acknowledged.accepted;
   // An agent of 0.5 has written this document, either before the device's upgrade or after a rollback. Revisions start

@@ -30,14 +30,14 @@ Deno.test("a count stays while nothing happens, and never falls below the server
 
 Deno.test("without a device info, only a desired state that is older by revision and time shows a server gone back", () => {
   const acknowledged = { ...ACKNOWLEDGED, desired: { revision: 50, receivedAtMs: 2_000 } };
-  const judge = (revision: number, receivedAtMs: number) =>
-    hasServerGoneBack(null, acknowledged, { revision, receivedAtMs });
+  const judge = (lastRevision: number, oldestAtMs: number) =>
+    hasServerGoneBack(null, acknowledged, { lastRevision, oldestAtMs });
   assertEquals(judge(49, 1_999), true);
   assertEquals(judge(50, 2_000), false, "with the accepted write");
   assertEquals([judge(3, 2_000), judge(3, 2_001)], [false, false], "in a new bucket");
   assertEquals([judge(50, 1_999), judge(51, 1_999)], [false, false], "after the server's clock was set back");
   assertEquals(hasServerGoneBack(null, acknowledged, null), false, "in an empty bucket");
-  const older = { revision: 1, receivedAtMs: 1 };
+  const older = { lastRevision: 1, oldestAtMs: 1 };
   assertEquals(hasServerGoneBack(null, ACKNOWLEDGED, older), false, "before the first desired state");
   assertEquals(hasServerGoneBack(withCount(5), acknowledged, older), false, "with a device info");
 });

@@ -21,6 +21,7 @@ import { FakeLedger } from "../fakes/fake_ledger.ts";
 import { MemoryBroker, type MemoryBus } from "../fakes/memory_bus.ts";
 import { DEVICE_ID } from "../samples/agent_samples.ts";
 import { runUid, sampleSystemAttempt } from "../samples/ledger_samples.ts";
+import { NO_GUARD } from "./no_guard.ts";
 
 const HOUR_MS = 3_600_000;
 
@@ -137,6 +138,7 @@ export class SystemUpgradeLife {
     const rereads = new Rereads({ intervalMs: DEFAULT_BOUNDS.statusRereadMs, clock });
     const upgrades = new SystemUpgrades({
       ...common,
+      guard: NO_GUARD,
       rereads,
       deviceId: DEVICE_ID,
       bus,

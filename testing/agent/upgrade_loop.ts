@@ -27,6 +27,7 @@ import { FakeClock } from "../fakes/fake_clock.ts";
 import { MemoryBroker, type MemoryBus } from "../fakes/memory_bus.ts";
 import { DEVICE_ID } from "../samples/agent_samples.ts";
 import { ScriptedUpdater } from "../scripted/scripted_updater.ts";
+import { NO_GUARD } from "./no_guard.ts";
 
 /** The broker, the updater and the clock of a device, which outlive an agent. */
 export class FakeDevice {
@@ -168,6 +169,7 @@ export class UpgradeLife {
     const rereads = new Rereads({ intervalMs: DEFAULT_BOUNDS.statusRereadMs, clock });
     const upgrades = new AgentUpgrades({
       ...common,
+      guard: NO_GUARD,
       rereads,
       deviceId: DEVICE_ID,
       facts: { arch: "x86_64", bootId: "boot-1" },

@@ -21,7 +21,7 @@ import { Informer } from "../../../lib/informer.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { LOOP_IDLE_MS, NATS_RETRY } from "../../config.ts";
 import type { Blockers } from "../../reporting/heartbeat.ts";
-import { NO_GUARD, type OrderGuard } from "../../reporting/rewind_guard.ts";
+import type { OrderGuard } from "../../reporting/rewind_guard.ts";
 import {
   applySnapshot,
   type DesiredChange,
@@ -47,7 +47,7 @@ interface DesiredStateOptions {
   /** The folder that caches the downloaded entries of the desired state. */
   readonly folder: EntryFolder;
   readonly blockers: Blockers;
-  readonly guard?: OrderGuard;
+  readonly guard: OrderGuard;
   readonly clock: Clock;
   readonly log: Logger;
   readonly onProgress: () => void;
@@ -116,7 +116,7 @@ export class DesiredStateFollower {
    * @throws {FleetError} `E_BUS_*` if the snapshot is incomplete
    */
   async take(): Promise<DesiredChange | undefined> {
-    const { blockers, deviceId, guard = NO_GUARD, log } = this.#options;
+    const { blockers, deviceId, guard, log } = this.#options;
     const admission = await guard.admit();
     if (admission === null) {
       if (this.#current === NO_DESIRED_STATE) await this.#recall(guard.acceptedEntries);

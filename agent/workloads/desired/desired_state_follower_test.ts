@@ -9,7 +9,8 @@ import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { DEVICE_ID, STARTED_AT, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { Blockers } from "../../reporting/heartbeat.ts";
-import { NO_GUARD, type Order } from "../../reporting/rewind_guard.ts";
+import { NO_GUARD } from "../../../testing/agent/no_guard.ts";
+import type { Order } from "../../reporting/rewind_guard.ts";
 import { DesiredStateFollower } from "./desired_state_follower.ts";
 
 class Fixture {
