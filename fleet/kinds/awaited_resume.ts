@@ -25,10 +25,10 @@ export const RESTORE_HOLD: AwaitedResume = {
   problem: "NATS was restored, so the status may be the backup's",
 };
 
-/** Lists the devices, or none if the login may not read them. A pipeline thus needs no further permission to wait. */
+/** Lists the readable devices, or none if the login may not read any. A pipeline thus needs no further permission. */
 export async function readVisibleDevices({ store }: FleetAccess): Promise<readonly Device[]> {
   try {
-    return await store.list("Device");
+    return await store.list("Device", () => {});
   } catch (error) {
     if (!isFleetError(error, "E_STORE_AUTH") && !isFleetError(error, "E_BUS_AUTH")) throw error;
     return [];

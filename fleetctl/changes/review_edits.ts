@@ -3,13 +3,12 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/core/errors.ts";
+import { readVisibleDevices } from "../../fleet/kinds/awaited_resume.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { someNames } from "../../fleet/display/format.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
-import { note } from "../render/terminal.ts";
+import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
-import { readFleet } from "./confirm.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { planAll } from "./preview.ts";
 import { type ChangeOptions, confirmChange, requireConfirmation, willAsk } from "./question.ts";
@@ -67,11 +66,8 @@ export async function reviewRiskyEdits(
   if (willAsk(options, terminal)) await confirmChange(`Apply ${resources}, although ${why}?`, [], terminal);
 }
 
-/** The devices as they would be after the manifests. A pipeline's login may be unable to read any. */
+/** The devices as they would be after the manifests. */
 async function devicesAfter(inputs: readonly ManifestInput[], context: CommandContext) {
-  const stored = await readFleet(["Device"], context, () => {}).catch((error) => {
-    if (isFleetError(error, "E_STORE_AUTH")) return [];
-    throw error;
-  });
+  const stored = await withProgress(context.terminal, "reading the fleet", () => readVisibleDevices(context.fleet));
   return ofKind(planAll(inputs.filter(({ kind }) => kind === "Device"), stored).after, "Device");
 }

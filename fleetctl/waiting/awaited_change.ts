@@ -5,18 +5,16 @@
  * @module
  */
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { contentText, isSameVersion } from "../../fleet/history/content.ts";
+import { readVisibleDevices } from "../../fleet/kinds/awaited_resume.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
-import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { grantedGroups, isPlacedOn, isSamePlacement } from "../../fleet/resources/placement.ts";
 import { type KnownSecret, secretText } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
+import type { Resource } from "./goals.ts";
 import { catalogIn, type Look } from "./stale_status.ts";
-
-type Resource = ResourceOf[ResourceKind];
 
 /** Each method says how the change has been lost, or returns undefined while the resource still has it. */
 export interface AwaitedChange {
@@ -55,7 +53,7 @@ export async function presentChange(resource: Resource, look: Look): Promise<Awa
       const undone = (await fleet.secrets.list()).filter((secret) =>
         secret.type === "secret" && names.includes(secret.name) && hasUndone(secret, before.find(secret))
       );
-      const devices = undone.length === 0 ? [] : await fleet.store.list("Device");
+      const devices = undone.length === 0 ? [] : await readVisibleDevices(fleet);
       const targets = devices.filter((device) => isPlacedOn(deployment, device));
       const used = undone.find(({ device, group = "" }) =>
         deployment.spec.allowedGroups.includes(group) ||
