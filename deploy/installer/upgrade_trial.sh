@@ -1,4 +1,8 @@
 # Turns the trial of system upgrades on or off. The updater looks for the mark when a task begins, and brings the guard.
+#
+# An empty mark says that root has asked for the trial. A mark with the line "default" says that nobody has. The updater
+# then gives a Raspberry Pi no trial, and reports no problem on a device that can never have one. For an updater of
+# 0.5.0, any mark turns the trial on.
 
 put_upgrade_trial() {
   case $upgrade_trial in

@@ -7,6 +7,7 @@ import { SETTINGS_PACKAGE } from "../../contracts/devices/settings.ts";
 import type { TrialObstacleReason } from "../../contracts/devices/upgrade_trial.ts";
 import {
   parseUpgradeRecord,
+  type TrialSetting,
   type UpgradeGuard,
   type UpgradeRecord,
 } from "../../updater/system_upgrade/trial/upgrade_guard.ts";
@@ -23,7 +24,7 @@ export interface SystemCopy {
 export type TrialEnd = "passes" | "fails" | "outage" | "stuck";
 
 export class FakeUpgradeGuard implements UpgradeGuard {
-  isOn = true;
+  setting: TrialSetting = "requested";
   /** What prevents keeping the system. With `GuardFailed`, the guard fails before it writes its record. */
   obstacle: TrialObstacleReason | undefined;
   record: UpgradeRecord | null = null;
@@ -36,8 +37,8 @@ export class FakeUpgradeGuard implements UpgradeGuard {
     this.#copySystem = copySystem;
   }
 
-  isTurnedOn(): Promise<boolean> {
-    return Promise.resolve(this.isOn);
+  readSetting(): Promise<TrialSetting> {
+    return Promise.resolve(this.setting);
   }
 
   read(): Promise<UpgradeRecord | null> {

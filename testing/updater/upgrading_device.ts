@@ -53,6 +53,12 @@ export class UpgradingDevice {
   sources: SourceProblems = {};
   /** What goes wrong in a task. `script` leaves every package finished, and `dpkg` does not. */
   fault: "download" | "script" | "dpkg" | "power cut" | "signal" | undefined;
+  /** The archives in apt's cache, as `NAME=VERSION`. */
+  readonly downloads = new Set<string>();
+  /** How many archives the device has fetched. */
+  fetches = 0;
+  /** The MiB that each archive in the cache takes from {@link rootFreeMib}. */
+  cachedMib = 0;
   /** Free MiB on `/`, of which a kept system takes 30. */
   rootFreeMib = 10_000;
   /** Free MiB on `/boot`. A kernel needs 44, and removing the spare one frees 50. */
@@ -85,7 +91,7 @@ export class UpgradingDevice {
     this.#goesDown = Promise.withResolvers();
     const options = { fs: gatedFileSystem(this.disk, gate), paths: PATHS, log: silentLogger };
     const packages = this.#packageManager();
-    const trial = await PackageTrial.open({ ...options, guard: this.guard, versions: packages.versions });
+    const trial = await PackageTrial.open({ ...options, guard: this.guard, packages, versions: packages.versions });
     const settings = { read: () => Promise.resolve(this.settingsRecord), retry: () => this.#retrySettings() };
     this.updater = await openSystemUpgrades({
       ...options,
@@ -149,6 +155,13 @@ export class UpgradingDevice {
     return newer.filter(({ name }) => name === SETTINGS_PACKAGE || this.settingsNeed.includes(name));
   }
 
+  #download(scope?: UpgradeScope): Promise<StepResult<undefined>> {
+    const missing = this.#plan(scope).map(versionText).filter((archive) => !this.downloads.has(archive));
+    for (const archive of missing) this.downloads.add(archive);
+    this.fetches += missing.length;
+    return ok(undefined);
+  }
+
   #runDpkg(versions: readonly PackageVersion[]): Promise<StepResult<undefined>> {
     assert(this.guard.kept === undefined || this.guard.isUpgrading, "dpkg runs behind the guard's back");
     this.onDpkg();
@@ -199,7 +212,7 @@ export class UpgradingDevice {
         const plan = { upgraded, installed: [], removed: [], kept: [], keptCount: 0 };
         return ok({ plan, archiveBytes: upgraded.length * 10 * MIB, downloadBytes: 0 });
       },
-      download: () => this.fault === "download" ? Promise.resolve(failedDownload) : ok(undefined),
+      download: (_, scope) => this.fault === "download" ? Promise.resolve(failedDownload) : this.#download(scope),
       configure: () => this.#runDpkg([]),
       upgrade: (change) => this.#runDpkg(this.#plan(change)),
       removeOldKernels: (_id, _signal, scope) => {
@@ -208,14 +221,15 @@ export class UpgradingDevice {
         if (scope?.includesSpare) this.bootFreeMib += 50;
         return Promise.resolve();
       },
-      tidy: () => Promise.resolve(),
+      tidy: () => Promise.resolve(this.downloads.clear()),
     };
   }
 
   #host(): UpgradeHost {
     return {
       spaces: () => {
-        const root = { device: 1, freeBytes: (this.rootFreeMib - (this.guard.kept ? 30 : 0)) * MIB };
+        const usedMib = (this.guard.kept ? 30 : 0) + this.downloads.size * this.cachedMib;
+        const root = { device: 1, freeBytes: (this.rootFreeMib - usedMib) * MIB };
         const boot = { device: 2, freeBytes: this.bootFreeMib * MIB, boot: { kernelBytes: 40 * MIB, initrdBytes: 0 } };
         return Promise.resolve([{ path: "/", ...root }, { path: "/usr", ...root }, { path: "/boot", ...boot }]);
       },

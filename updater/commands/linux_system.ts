@@ -80,7 +80,7 @@ async function aptSteps(
     host,
     fallback: new PiBootFallback({ fs: osFileSystem, log, command, host }),
     settings: packageGuard({ fs: osFileSystem, log, command }),
-    trial: await PackageTrial.open({ ...options, guard, versions: packages.versions }),
+    trial: await PackageTrial.open({ ...options, guard, packages, versions: packages.versions }),
   };
 }
 

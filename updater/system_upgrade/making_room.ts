@@ -1,5 +1,5 @@
 /**
- * Makes room for a system upgrade, by removing kernels and by dropping a kept system.
+ * Makes room for a system upgrade, by removing kernels and downloads, and by dropping a kept system.
  *
  * @module
  */
@@ -33,6 +33,24 @@ export async function makeRoomInBoot(
     await trial.giveUp({ reason: "KernelRemoved", detail }, signal);
   }
   await packages.removeOldKernels(attemptId, signal, { includesSpare: true });
+  return true;
+}
+
+/**
+ * Removes the downloads that an undone upgrade has left, if the lack of space would fail the task or cost it its trial.
+ *
+ * @returns whether the package manager was asked to remove them
+ */
+export async function removeDownloadsIfShort(
+  { host, packages, trial }: StepContext,
+  signal: AbortSignal,
+  load?: UpgradeLoad,
+): Promise<boolean> {
+  if (trial === undefined) return false;
+  // A device that has undone nothing has only an unfinished download, which it must be able to resume.
+  const needed = load && trial.hasTrial && trial.hasUndoneVersions ? withKeptFiles(load) : load;
+  if (spaceProblem(await host.spaces(), needed) === undefined) return false;
+  await packages.tidy(signal);
   return true;
 }
 

@@ -8,7 +8,7 @@ import { upgradeFailure } from "../../contracts/updater/ledger.ts";
 import type { SimulateEffect, SystemEvent } from "./events.ts";
 import { needsBoot, needsRetry } from "./guard_record.ts";
 import { simulateHoldingBack } from "./holding_back.ts";
-import { keepIfRoom, makeRoomInBoot } from "./making_room.ts";
+import { keepIfRoom, makeRoomInBoot, removeDownloadsIfShort } from "./making_room.ts";
 import { countsOf, keptPatches, namesIn } from "./package_counts.ts";
 import type { SimulatedUpgrade, StepResult } from "./ports.ts";
 import { notInstalledText } from "./settings_result.ts";
@@ -110,7 +110,7 @@ async function planRun(
   return result;
 }
 
-/** Simulates one run of apt, makes room for its kernels, and checks that it removes no protected package. */
+/** Simulates one run of apt, makes room for it, and checks that it removes no protected package. */
 async function findAllowedPlan(
   context: StepContext,
   scope: SimulateEffect,
@@ -119,6 +119,10 @@ async function findAllowedPlan(
   let result = await simulateHoldingBack(context, scope, signal);
   if (result.ok && await makeRoomInBoot(context, scope.attemptId, signal, loadOf(result.value))) {
     // Simulate again, because the first plan may have included an upgrade of the kernel that was just removed.
+    result = await simulateHoldingBack(context, scope, signal);
+  }
+  if (result.ok && await removeDownloadsIfShort(context, signal, loadOf(result.value))) {
+    // The plan's own archives may have been among those downloads.
     result = await simulateHoldingBack(context, scope, signal);
   }
   if (!result.ok) return result;

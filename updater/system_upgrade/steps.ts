@@ -8,7 +8,13 @@ import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { SETTINGS_PACKAGE } from "../../contracts/devices/settings.ts";
 import { type FailureReason, upgradeFailure } from "../../contracts/updater/ledger.ts";
 import type { PackageCounts, SystemEffect, SystemEvent } from "./events.ts";
-import { giveUpTrialIfShort, keepIfRoom, makeRoomInBoot, removeOldKernels } from "./making_room.ts";
+import {
+  giveUpTrialIfShort,
+  keepIfRoom,
+  makeRoomInBoot,
+  removeDownloadsIfShort,
+  removeOldKernels,
+} from "./making_room.ts";
 import { countsOf } from "./package_counts.ts";
 import { simulate } from "./planning.ts";
 import type { SettingsChange, StepResult, UpgradeScope } from "./ports.ts";
@@ -126,6 +132,7 @@ async function checkHost(context: StepContext, attemptId: string, signal: AbortS
   // the running kernel is known to boot. Skip this while the boot fallback is active: it may need any kernel's modules.
   if (!isOnFallback) await removeOldKernels(context, attemptId, signal);
   await makeRoomInBoot(context, attemptId, signal);
+  await removeDownloadsIfShort(context, signal);
   await giveUpTrialIfShort(context, signal);
   const problem = spaceProblem(await host.spaces());
   if (problem !== undefined) return failureEvent("DiskFull", problem);
@@ -185,15 +192,18 @@ async function download(
 }
 
 async function audit(context: StepContext, scope: UpgradeScope, signal: AbortSignal): Promise<SystemEvent> {
-  const { packages, fallback } = context;
+  const { packages, fallback, host, trial } = context;
   const result = await packages.inspect(signal, { waits: true });
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
-  await packages.tidy(signal);
+  // If the trial undoes the upgrade, the next task needs the same downloads.
+  const keepsDownloads = await trial?.isSystemKept() && spaceProblem(await host.spaces()) === undefined;
+  if (!keepsDownloads) await packages.tidy(signal);
   const { unfinished } = result.value;
   if (unfinished.length > 0) {
     return failureEvent("AuditFailed", `packages are not in a final state: ${shortList(unfinished)}`);
   }
   await fallback.release(signal);
+  await trial?.noteUpgraded();
   return defined({
     kind: "PackagesAudited",
     missingSettings: await packages.missingSettings?.(signal, scope),

@@ -35,7 +35,7 @@ export interface TrialSteps {
   readonly hasTrial: boolean;
   /** Whether the device remembers a version that it has undone. */
   readonly hasUndoneVersions: boolean;
-  /** The rejected versions. In a task without a trial, all undone versions. */
+  /** The rejected versions. In a task without a trial, also the suspects. */
   readonly versionsToHold: readonly PackageVersion[];
   /** The undone versions that the device lacks, and that apt wanted when its choice last counted. */
   readonly lackingVersions: readonly PackageVersion[];
@@ -51,6 +51,8 @@ export interface TrialSteps {
   extend(signal: AbortSignal): Promise<void>;
   /** Drops any kept system, and lets the task go on without a trial. */
   giveUp(obstacle: Obstacle, signal: AbortSignal): Promise<void>;
+  /** Notes that dpkg has completed the upgrade. If a system is kept, the downloads are removed once its trial passes. */
+  noteUpgraded(): Promise<void>;
   /** Tells the guard that the task will not run apt again. */
   finish(signal: AbortSignal): Promise<void>;
   /** Lifts the rejections if apt's choice has changed. */
@@ -68,7 +70,7 @@ export interface TrialSteps {
 export interface TrialVerdicts {
   /** Whether the guard is checking or undoing packages. */
   readonly isPending: boolean;
-  /** Undefined if the trial is turned off. */
+  /** Undefined if the trial is turned off, or is only a default that this device can never use. */
   readonly report: UpgradeTrial | undefined;
   /** Reads the guard's record, and stores a new verdict. */
   refresh(): Promise<void>;

@@ -137,7 +137,7 @@ function undonePackagesRemedy({ detail, name, status: { upgradeTrial = {} } }: A
 function undonePackagesSteps({ obstacle, undone }: UpgradeTrial): Steps {
   if (obstacle !== undefined) {
     return [
-      "make the trial available again, because the device holds these versions back without one",
+      "make the trial available again, because the device holds suspect versions back without one",
       `${PIN_OR_WAIT}; turning the trial off before that would install it`,
     ];
   }

@@ -47,7 +47,7 @@ Deno.test("describe advises another task only for undecided packages that can ha
   assertNotMatch((await outputFor({ undone })).describe, /start a task/);
   const { describe } = await outputFor({ undone: undecided, obstacle });
   assertNotMatch(describe, /start a task/);
-  assertMatch(describe, /holds these versions back.*turning the trial off before that would install it/);
+  assertMatch(describe, /holds suspect versions back.*turning the trial off before that would install it/);
 });
 
 Deno.test("describe does not advise turning the trial off at once while that would install undone packages", async () => {

@@ -61,7 +61,7 @@ export class AptDevice implements AsyncDisposable {
   /** Creates a device that has version 1 of these packages. */
   static async create(packages: Readonly<Record<string, PackageContent>>): Promise<AptDevice> {
     const device = new AptDevice();
-    device.upgradeGuard.isOn = false;
+    device.upgradeGuard.setting = "off";
     await device.#writeSystem();
     for (const [name, content] of Object.entries(packages)) await device.publish(name, "1", content);
     await device.run("apt-get", "update");
@@ -215,7 +215,7 @@ export class AptDevice implements AsyncDisposable {
     const options = { fs, log: silentLogger, command };
     const unitOptions = { paths: managedPaths(root), clock: fastClock(), tool: this.#tool };
     const packages = new AptPackageManager({ ...options, ...unitOptions, snapshots: `${root}/snapshots` });
-    const trialOptions = { paths: unitOptions.paths, guard: this.upgradeGuard, versions: packages.versions };
+    const trialOptions = { paths: unitOptions.paths, guard: this.upgradeGuard, packages, versions: packages.versions };
     return {
       packages,
       trial: await PackageTrial.open({ ...options, ...trialOptions }),

@@ -10,7 +10,7 @@ function pin(name: string, version: string, priority: number): string {
 
 /** Runs a task with the trial on, and returns its reason and the packages afterwards. */
 async function task(device: AptDevice, end: TrialEnd = "passes"): Promise<string> {
-  device.upgradeGuard.isOn = true;
+  device.upgradeGuard.setting = "requested";
   device.packageTrialEnd = end;
   const { reason } = await device.task();
   return `${reason}: ${await device.installed()}`;
@@ -60,7 +60,7 @@ testWithApt("a half-installed upgrade gets an undone version that it cannot do w
   await using device = await AptDevice.create({ library: {}, program: {} });
   await device.publish("library", "2");
   await device.publish("program", "2", { fields: "Depends: library (= 2)" });
-  await task(device, "outage");
+  await task(device, "fails");
   const { root } = device;
   const options = [`--root=${root}`, "--force-not-root", "--force-unsafe-io", "--log=/dev/null"];
   await device.run("dpkg", ...options, "--force-depends", "--install", `${root}/debian/program_2_all.deb`);

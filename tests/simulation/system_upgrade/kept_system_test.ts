@@ -27,8 +27,8 @@ async function afterFailedDpkg(): Promise<UpgradingDevice> {
 
 Deno.test("a device whose trial is off runs no guard and stores nothing, and a grant counts from the next task", async () => {
   const device = await UpgradingDevice.create({ [SETTINGS_PACKAGE]: "7", good: "2" });
-  device.guard.isOn = false;
-  device.onDpkg = () => device.guard.isOn = true;
+  device.guard.setting = "off";
+  device.onDpkg = () => device.guard.setting = "requested";
   assertEquals([await device.task("fails"), device.guard.record], ["Upgraded", null]);
   assertFalse(await device.disk.stat(`${PATHS.stateDirectory}/upgrade-trial.json`));
   device.offered["bad"] = "2";
@@ -37,7 +37,7 @@ Deno.test("a device whose trial is off runs no guard and stores nothing, and a g
 
 Deno.test("the system is kept before the settings' run, and settings that turn the trial off do not end it", async () => {
   const device = await UpgradingDevice.create({ [SETTINGS_PACKAGE]: "7", bad: "2" });
-  device.onDpkg = () => device.guard.isOn = false;
+  device.onDpkg = () => device.guard.setting = "off";
   assertEquals([await device.task("fails"), device.packages], ["PackagesUndecided", ""]);
 });
 
@@ -97,9 +97,9 @@ Deno.test("a task whose apt was stopped waits for a boot, and is Interrupted if 
 });
 
 Deno.test("the system from before a failed dpkg stays the rollback target, even if the trial is turned off", async () => {
-  for (const isOn of [true, false]) {
+  for (const setting of ["requested", "off"] as const) {
     const device = await afterFailedDpkg();
-    device.guard.isOn = isOn;
+    device.guard.setting = setting;
     device.offered["second"] = "2";
     assertEquals([await device.task("fails"), device.packages], ["PackagesUndecided", ""]);
   }

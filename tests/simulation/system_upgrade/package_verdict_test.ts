@@ -86,16 +86,17 @@ Deno.test("a source that is skipped once lifts no rejection, but one that stays 
   assertEquals([await device.task(), device.packages], ["SourcesSkipped", "good=2"]);
 });
 
-Deno.test("a task without a trial holds back every undone version, until the trial is turned off", async () => {
+Deno.test("a task without a trial holds back only suspects, until the trial is turned off", async () => {
   const device = await UpgradingDevice.create({ bad: "2" });
+  await device.task("fails");
+  device.offered["other"] = "2";
   await device.task("outage");
   device.guard.obstacle = "UsrNotSwappable";
-  device.offered["other"] = "2";
   assertEquals([await device.task(), device.packages], ["PackagesHeldBack", "other=2"]);
   assertStringIncludes(device.updater.status?.error ?? "", "(UsrNotSwappable: a test says so): bad=2");
-  device.guard.isOn = false;
+  device.guard.setting = "off";
   assertEquals([await device.task(), device.packages, await device.report()], ["Upgraded", "bad=2 other=2", undefined]);
-  device.guard.isOn = true;
+  device.guard.setting = "requested";
   assertEquals(await device.report(), {});
 });
 
@@ -135,7 +136,7 @@ Deno.test("a guard without a verdict fails the task after an hour, and turning t
   assertEquals(await device.ask(), "rebooting");
   device.elapsedMs++;
   assertEquals(await device.ask(), "PackagesUndecided");
-  device.guard.isOn = false;
+  device.guard.setting = "off";
   assertEquals([await device.task(), device.guard.kept], ["NothingToDo", undefined]);
 });
 

@@ -26,6 +26,7 @@ const trialHistory: Decoder<TrialHistory> = object({
     attemptId: shortText,
     trial: oneOfOr(["off", "on", "obstructed"], "obstructed"),
     awaitsCheck: optional(flag),
+    awaitsTrial: optional(flag),
     outcome: optional(oneOfOr(["undone", "overdue"], "undone")),
     heldBack: versionList,
     substitutes: versionList,

@@ -7,17 +7,26 @@ import { defined } from "../../../contracts/core/defined.ts";
 import type { UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
 import type { LedgerRun } from "../../../contracts/updater/ledger.ts";
 import { Mutex } from "../../../lib/mutex.ts";
-import type { PackageVersions } from "../ports.ts";
+import type { PackageManager, PackageVersions } from "../ports.ts";
 import type { AptChoice, Obstacle, PlanDifference, TrialSteps, TrialVerdicts } from "../trial_port.ts";
 import type { TrialResult } from "../trial_result.ts";
 import type { PackageVersion } from "../upgrade_plan.ts";
 import { HistoryStore, type HistoryStoreOptions } from "./history_store.ts";
-import { judgePackages, reportOf, withChoice, withNewTask, withTaskChange, withVerdict } from "./trial_history.ts";
+import {
+  hasJustPassed,
+  judgePackages,
+  reportFor,
+  withChoice,
+  withNewTask,
+  withTaskChange,
+  withVerdict,
+} from "./trial_history.ts";
 import { afterAcceptance, afterInstall, lackingVersions, versionsToHold } from "./undone_versions.ts";
-import { isKept, trialText, type UpgradeGuard, type UpgradeRecord } from "./upgrade_guard.ts";
+import { isKept, type TrialSetting, trialText, type UpgradeGuard, type UpgradeRecord } from "./upgrade_guard.ts";
 
 interface PackageTrialOptions extends HistoryStoreOptions {
   readonly guard: UpgradeGuard;
+  readonly packages: Pick<PackageManager, "tidy">;
   readonly versions: Pick<PackageVersions, "installed">;
 }
 
@@ -27,7 +36,7 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
   /** Keeps a status request from adding a record that a task has replaced meanwhile. */
   readonly #reads = new Mutex();
   #record: UpgradeRecord | null = null;
-  #isTurnedOn = false;
+  #setting: TrialSetting = "off";
 
   private constructor(options: PackageTrialOptions, store: HistoryStore) {
     this.#options = options;
@@ -63,14 +72,16 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
   }
 
   get report(): UpgradeTrial | undefined {
-    return this.#isTurnedOn ? reportOf(this.#store.history) : undefined;
+    return reportFor(this.#setting, this.#store.history);
   }
 
   refresh(): Promise<void> {
     return this.#reads.runExclusive(async () => {
-      const { guard } = this.#options;
-      this.#isTurnedOn = await guard.isTurnedOn();
+      const { guard, packages } = this.#options;
+      this.#setting = await guard.readSetting();
       this.#record = await guard.read();
+      // After a rollback, the downloads stay for the next task.
+      if (hasJustPassed(this.#store.history, this.#record)) await packages.tidy(new AbortController().signal);
       await this.#store.update((history) => withVerdict(history, this.#record));
     });
   }
@@ -90,7 +101,7 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
 
   async begin(attemptId: string, signal: AbortSignal): Promise<void> {
     await this.refresh();
-    const isOn = this.#isTurnedOn;
+    const isOn = this.#setting !== "off";
     const { task } = this.#store.history;
     if (task?.attemptId === attemptId) return;
     if (!isOn && task === undefined && this.#record === null) return;
@@ -129,6 +140,12 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
       await this.#store.update((history) => withTaskChange({ ...history, obstacle }, { trial: "obstructed" }));
     }
     await this.#drop(signal);
+  }
+
+  async noteUpgraded(): Promise<void> {
+    if (await this.isSystemKept()) {
+      await this.#store.update((history) => withTaskChange(history, { awaitsTrial: true }));
+    }
   }
 
   async finish(signal: AbortSignal): Promise<void> {

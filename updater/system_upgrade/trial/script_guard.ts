@@ -9,10 +9,16 @@ import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { UnitCommand } from "../ports.ts";
-import { parseBrought, parseUpgradeRecord, type UpgradeGuard, type UpgradeRecord } from "./upgrade_guard.ts";
+import {
+  parseBrought,
+  parseUpgradeRecord,
+  type TrialSetting,
+  type UpgradeGuard,
+  type UpgradeRecord,
+} from "./upgrade_guard.ts";
 
-/** The file that `install.sh --upgrade-trial` creates. */
-const SWITCH = "/etc/harmony-fleet/upgrade-trial";
+/** The file that turns the trial on; see `deploy/installer/upgrade_trial.sh`. */
+const MARK = "/etc/harmony-fleet/upgrade-trial";
 const GUARD_FOLDER = "/etc/harmony-fleet-upgrade";
 /** Maximum size of one of the guard's files, in bytes. A list of every package of a full desktop has a tenth of it. */
 const FILE_MAX_BYTES = 1_024 * 1_024;
@@ -38,23 +44,26 @@ export class ScriptGuard implements UpgradeGuard {
     this.#root = options.root ?? "";
   }
 
-  async isTurnedOn(): Promise<boolean> {
+  async readSetting(): Promise<TrialSetting> {
     try {
-      return await this.#options.fs.stat(`${this.#root}${SWITCH}`) !== null;
+      const mark = await this.#readText(MARK);
+      if (mark === undefined) return "off";
+      if (mark.trim() !== "default") return "requested";
+      return await this.#isRaspberryPi() ? "off" : "default";
     } catch (error) {
       if (!isFleetError(error)) throw error;
       // A disk error must neither turn the trial on, nor make a device that has used it forget its rejections.
-      return await this.read() !== null;
+      return await this.read() === null ? "off" : "requested";
     }
   }
 
   async read(): Promise<UpgradeRecord | null> {
     try {
-      const text = await this.#readText("record");
+      const text = await this.#readText(`${GUARD_FOLDER}/record`);
       if (text === undefined) return null;
       const record = parseUpgradeRecord(text);
       if (record.verdict !== "undecided") return record;
-      return { ...record, brought: parseBrought(await this.#readText("brought") ?? "") };
+      return { ...record, brought: parseBrought(await this.#readText(`${GUARD_FOLDER}/brought`) ?? "") };
     } catch (error) {
       if (!isFleetError(error)) throw error;
       this.#options.log.state("upgrade-record", "upgrade guard's record not read", { error: errorText(error) }, "warn");
@@ -75,8 +84,14 @@ export class ScriptGuard implements UpgradeGuard {
     await this.#run(["drop"], signal);
   }
 
-  async #readText(name: string): Promise<string | undefined> {
-    const bytes = await this.#options.fs.readFile(`${this.#root}${GUARD_FOLDER}/${name}`, FILE_MAX_BYTES);
+  /** Agrees with the guard's `is_raspberry_pi`. */
+  async #isRaspberryPi(): Promise<boolean> {
+    const has = async (path: string) => await this.#options.fs.stat(`${this.#root}/boot/${path}`) !== null;
+    return (await has("firmware/config.txt") || await has("config.txt")) && !await has("grub/grub.cfg");
+  }
+
+  async #readText(path: string): Promise<string | undefined> {
+    const bytes = await this.#options.fs.readFile(`${this.#root}${path}`, FILE_MAX_BYTES);
     return bytes === null ? undefined : new TextDecoder().decode(bytes);
   }
 

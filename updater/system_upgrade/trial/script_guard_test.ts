@@ -22,8 +22,23 @@ async function guardWith(files: Record<string, string>, end: Partial<UnitCommand
 
 Deno.test("the trial is off, and has no record, until its files exist", async () => {
   const guard = await guardWith({});
-  assertEquals([await guard.isTurnedOn(), await guard.read()], [false, null]);
-  assertEquals(await (await guardWith({ "/etc/harmony-fleet/upgrade-trial": "" })).isTurnedOn(), true);
+  assertEquals([await guard.readSetting(), await guard.read()], ["off", null]);
+});
+
+Deno.test("the mark says whether root has asked for the trial, without which a Raspberry Pi has none", async () => {
+  const pi = { "/boot/firmware/config.txt": "" };
+  const cases = [
+    ["", {}, "requested"],
+    ["", pi, "requested"],
+    ["default\n", {}, "default"],
+    ["default\n", pi, "off"],
+    ["default\n", { "/boot/config.txt": "" }, "off"],
+    ["default\n", { ...pi, "/boot/grub/grub.cfg": "" }, "default"],
+  ] as const;
+  for (const [mark, files, setting] of cases) {
+    const guard = await guardWith({ "/etc/harmony-fleet/upgrade-trial": mark, ...files });
+    assertEquals(await guard.readSetting(), setting);
+  }
 });
 
 Deno.test("read() lists each undone version once, and skips lines that are no version", async () => {

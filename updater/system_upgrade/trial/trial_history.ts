@@ -7,13 +7,13 @@
 import { defined } from "../../../contracts/core/defined.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
 import { PACKAGES_NAMED_MAX, SHORT_TEXT_MAX_CHARS } from "../../../contracts/core/limits.ts";
-import type { UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
+import type { TrialObstacleReason, UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
 import type { LedgerRun } from "../../../contracts/updater/ledger.ts";
 import type { AptChoice, Obstacle, PlanDifference } from "../trial_port.ts";
 import { type FailedResult, failedResult, hasDoneAllSteps, type TrialResult } from "../trial_result.ts";
 import { isAmong, type PackageVersion, shortList, versionText, without } from "../upgrade_plan.ts";
 import { afterChoice, afterRollback, isRejected, lackingVersions, type UndoneVersion } from "./undone_versions.ts";
-import { isKept, trialText, type UpgradeRecord } from "./upgrade_guard.ts";
+import { isKept, type TrialSetting, trialText, type UpgradeRecord } from "./upgrade_guard.ts";
 
 export interface TrialTask extends PlanDifference {
   readonly attemptId: string;
@@ -21,6 +21,8 @@ export interface TrialTask extends PlanDifference {
   readonly trial: "off" | "on" | "obstructed";
   /** True if the guard has begun to check a failed run of dpkg without a reboot, and that check has not passed. */
   readonly awaitsCheck?: boolean;
+  /** True if dpkg has completed the upgrade while a system was kept, and the guard has not accepted the upgrade. */
+  readonly awaitsTrial?: boolean;
   /** Set if the guard has undone the task, or has taken too long. */
   readonly outcome?: "undone" | "overdue";
 }
@@ -44,6 +46,9 @@ export interface TrialHistory {
 
 export const EMPTY_HISTORY: TrialHistory = { versions: [] };
 
+/** The obstacles that come from how a device is built, and so stay. */
+const LASTING_OBSTACLES: readonly TrialObstacleReason[] = ["RaspberryPi", "KernelOutsideBoot", "UsrNotSwappable"];
+
 const UNKNOWN_CAUSE = "a check failed";
 
 function newTask(attemptId: string, trial: TrialTask["trial"]): TrialTask {
@@ -60,11 +65,17 @@ export function withTaskChange(history: TrialHistory, change: Partial<TrialTask>
   return history.task === undefined ? history : { ...history, task: { ...history.task, ...change } };
 }
 
+/** Whether the guard has accepted the latest task's upgrade, and the history does not know that yet. */
+export function hasJustPassed({ task }: TrialHistory, record: UpgradeRecord | null): boolean {
+  return task?.awaitsTrial === true && record?.verdict === "accepted";
+}
+
 /**
  * Adds the guard's verdict, unless the history has it already. A rollback counts for the latest task even if the record
  * names an earlier one, because it has undone every task since the system was kept.
  */
 export function withVerdict(history: TrialHistory, record: UpgradeRecord | null): TrialHistory {
+  if (hasJustPassed(history, record)) return withVerdict(withTaskChange(history, { awaitsTrial: false }), record);
   const hasPassedCheck = history.task?.awaitsCheck && record?.verdict === "installed";
   if (hasPassedCheck) return withTaskChange(history, { awaitsCheck: false });
   if (record === null || isKept(record) || record.task === history.judgedTask) return history;
@@ -163,6 +174,17 @@ function judgeRollback(
 
 function naming(problem: string, versions: readonly PackageVersion[]): string {
   return versions.length === 0 ? problem : `${problem}: ${shortList(versions.map(versionText))}`;
+}
+
+/**
+ * What a device reports. If it can never have a trial and root has asked for none, the trial counts as off, so that no
+ * operator makes a finding of it. Undone versions are reported all the same.
+ */
+export function reportFor(setting: TrialSetting, history: TrialHistory): UpgradeTrial | undefined {
+  if (setting === "off") return undefined;
+  const report = reportOf(history);
+  const isImpossible = LASTING_OBSTACLES.some((reason) => reason === history.obstacle?.reason);
+  return setting === "default" && isImpossible && report.undone === undefined ? undefined : report;
 }
 
 /** The report of a device whose trial is turned on. If any version is rejected, it names only the rejected ones. */

@@ -106,9 +106,12 @@ function withoutRejections(versions: Versions): Versions {
   return versions.map((one) => isRejected(one) ? { ...one, standing: "suspect" } : one);
 }
 
-/** The versions that a task must not install. Without a trial, nothing could undo a bad version a second time. */
+/**
+ * The versions that a task must not install. Without a trial, nothing could undo a suspect a second time. Nothing speaks
+ * against a version that was merely undone.
+ */
 export function versionsToHold(versions: Versions, { hasTrial }: { readonly hasTrial: boolean }): Versions {
-  return versions.filter((one) => hasTrial ? isRejected(one) : !isOwn(one));
+  return versions.filter((one) => hasTrial ? isRejected(one) : one.standing !== "undone" && !isOwn(one));
 }
 
 /** The undone versions that apt wants, and the device still lacks. */

@@ -36,10 +36,12 @@ export interface UpgradeRecord {
   readonly brought: readonly PackageVersion[];
 }
 
+/** Whether the trial is turned on. With `default` it is on, although root has not asked for it. */
+export type TrialSetting = "off" | "default" | "requested";
+
 /** The guard of system upgrades. A call rejects only if its signal aborts, and can be repeated. */
 export interface UpgradeGuard {
-  /** Whether root has turned the trial on. */
-  isTurnedOn(): Promise<boolean>;
+  readSetting(): Promise<TrialSetting>;
   /** Reads the guard's record. Null if the guard has never run. */
   read(): Promise<UpgradeRecord | null>;
   /**
