@@ -25,6 +25,7 @@ import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts"
 import { type AgentConfig, loadConfig } from "./config.ts";
 import { awaitJoining, type HostPorts } from "./lifecycle/await_joining.ts";
 import type { Connector } from "./lifecycle/connect_nats.ts";
+import { GuardStatusFile } from "./lifecycle/guard_status.ts";
 import { JoinInventory } from "./lifecycle/join_inventory.ts";
 import { Joining, memberAuth } from "./lifecycle/joining.ts";
 import { JoiningFiles, type Member } from "./lifecycle/joining_files.ts";
@@ -250,6 +251,8 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
       Deno.pid,
     ),
   };
+  const guardStatus = new GuardStatusFile(osFileSystem, config.root, host.log);
+  await guardStatus.update({ isReady: false });
   using joining = joiningOf(config, facts, notifier, host.log);
   const ready = new AbortController();
   try {
@@ -257,7 +260,7 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
       const starting = AbortSignal.any([signal, ready.signal]);
       config = { ...config, deviceId: await awaitJoining(joining, config.paths, host, starting) };
     }
-    await runWithId({ config, facts, onReady: () => ready.abort() }, host, joining, signal);
+    await runWithId({ config, facts, onReady: () => ready.abort() }, { ...host, guardStatus }, joining, signal);
   } catch (error) {
     if (error !== signal.reason) throw error;
   } finally {
@@ -269,7 +272,7 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
 
 async function runWithId(
   options: Omit<AgentOptions, "ports"> & { readonly config: Settings },
-  host: HostPorts,
+  host: HostPorts & Pick<AgentPorts, "guardStatus">,
   joining: Joining | null,
   signal: AbortSignal,
 ): Promise<void> {

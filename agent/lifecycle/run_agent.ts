@@ -144,6 +144,7 @@ async function serve(
   signal: AbortSignal,
 ): Promise<void> {
   const { clock, log, notifier } = ports;
+  await ports.guardStatus?.update({ isReady: true, ...ports.engine === null && { containers: { kind: "unknown" } } });
   await notifier.notify({ ready: true, mainPid: Deno.pid, status: `agent ${facts.version} is ready` }, signal);
   reporter.ready();
   session.gate.open();

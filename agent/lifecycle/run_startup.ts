@@ -116,6 +116,7 @@ async function openSession(options: StartupOptions, window: RetryWindow, signal:
   const { clock, connect, fileSystem, log } = ports;
   const bus = await connectNats({ connect, window, reporter, clock }, signal);
   onBus(bus);
+  await ports.guardStatus?.update({ hasReachedNats: true });
   warnOfClearLogin(bus, log);
   await reporter.enter("buckets", "opening buckets");
   const buckets = await window.retry("buckets", () => openBuckets(bus), signal);

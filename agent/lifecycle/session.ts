@@ -53,6 +53,7 @@ import { plainState } from "../workloads/desired/plain_workload.ts";
 import { StatusPublisher } from "../workloads/report/status_publisher.ts";
 import { WorkloadLoop } from "../workloads/loop/workload_loop.ts";
 import type { AgentBuckets, Connector } from "./connect_nats.ts";
+import type { GuardStatusFile } from "./guard_status.ts";
 import { deviceOptions } from "./offline_workloads.ts";
 import type { ReadinessReporter } from "./readiness.ts";
 import type { TokenKeeper } from "./token_keeper.ts";
@@ -69,6 +70,8 @@ export interface AgentPorts {
   readonly clock: Clock;
   readonly log: Logger;
   readonly notifier: Notifier;
+  /** Absent on a device that has no guards, such as a simulated one. */
+  readonly guardStatus?: Pick<GuardStatusFile, "update">;
   readonly connect: Connector;
   /**
    * What the agent needs to follow the fleet to a new server address. If absent, it only uses the configured servers.
@@ -392,6 +395,7 @@ export class Session {
       statuses: this.statuses,
       blockers: this.#blockers,
       onProgress: () => this.progress.record("workloads"),
+      onStartsVerdict: (containers) => void ports.guardStatus?.update({ containers }),
     });
   }
 

@@ -1,6 +1,6 @@
 /**
  * The agent's startup steps before `READY=1` and their `STATUS=` format, which lets the updater distinguish a bad
- * network from a bad binary.
+ * network from a bad binary. The guards of 0.5.0 read that text too, and match two messages of the step `podman`.
  *
  * @module
  */

@@ -11,6 +11,7 @@ import { type DesiredState, type DesiredStateEntry, NO_DESIRED_STATE } from "../
 import type { FormerIds } from "../../agent/workloads/former_ids.ts";
 import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_workloads.ts";
 import { MutationGate } from "../../agent/workloads/mutation_gate.ts";
+import type { StartsVerdict } from "../../agent/workloads/report/container_starts.ts";
 import { plainState } from "../../agent/workloads/desired/plain_workload.ts";
 import { WorkloadLoop } from "../../agent/workloads/loop/workload_loop.ts";
 import { defined } from "../../contracts/core/defined.ts";
@@ -29,6 +30,7 @@ class WorkloadLife {
   views: readonly DeploymentView[] = [];
   /** How often the loop has told the watchdog that it makes progress. */
   progressReports = 0;
+  startsVerdict: StartsVerdict = { kind: "pending" };
   readonly loop: WorkloadLoop;
   readonly #ending = new AbortController();
   readonly ended: Promise<void>;
@@ -60,6 +62,7 @@ class WorkloadLife {
       unusedImages: UNUSED_IMAGES_KEPT,
       provenMs: CONTAINER_PROVEN_MS,
       onProgress: () => void this.progressReports++,
+      onStartsVerdict: (verdict) => this.startsVerdict = verdict,
     });
     this.ended = this.loop.run(this.#ending.signal);
     this.ended.catch(() => {});

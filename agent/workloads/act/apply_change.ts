@@ -105,6 +105,22 @@ export async function rehearse(slot: SlotPlan, options: ApplyOptions): Promise<v
 }
 
 /**
+ * Checks that the hardware and paths that a container needs exist. Without them, a running container would not come
+ * back from a restart, and recreating a stopped one would not help.
+ *
+ * The agent cannot look into `/dev`. So it creates a test container, which Podman refuses if something is missing.
+ *
+ * @throws {StepFailure} if something is missing
+ */
+export async function hasAllItNeeds(
+  { imageId }: EngineContainer,
+  slot: SlotPlan,
+  options: ApplyOptions,
+): Promise<boolean> {
+  return (await options.gate.run(() => rehearse({ ...slot, imageId }, options))).admitted;
+}
+
+/**
  * Replaces the old containers with the new ones, and then commits the switch or undoes it.
  *
  * @param spared Old containers that must not be removed early, because a test showed that they cannot be recreated

@@ -16,7 +16,7 @@ import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { namesTakenPort } from "../../podman/engine_error.ts";
 import type { EngineContainer } from "../../podman/port.ts";
-import { rehearse } from "../act/apply_change.ts";
+import { hasAllItNeeds } from "../act/apply_change.ts";
 import { type ApplyOptions, isExpectedFailure } from "../act/apply_steps.ts";
 import type { SlotAttempts } from "../act/slot_attempts.ts";
 import type { Problem } from "../plan/plan_containers.ts";
@@ -187,16 +187,4 @@ function deploymentsWithJobs({ deployments, upkeep }: PassPlan): Set<string> {
 function isJob({ owner, wanted }: SlotPlan, slots: readonly SlotPlan[]): boolean {
   const siblings = slots.filter((slot) => slot.owner.deploymentId === owner.deploymentId);
   return wanted?.restartPolicy === "no" || isAwaitedJob(owner.container, siblings.flatMap((slot) => slot.wanted ?? []));
-}
-
-/**
- * Checks that the hardware and paths that a container needs exist. Without them, a running container would not come
- * back from a restart, and recreating a stopped one would not help.
- *
- * The agent cannot look into `/dev`. So it creates a test container, which Podman refuses if something is missing.
- *
- * @throws {StepFailure} if something is missing
- */
-async function hasAllItNeeds({ imageId }: EngineContainer, slot: SlotPlan, options: ApplyOptions): Promise<boolean> {
-  return (await options.gate.run(() => rehearse({ ...slot, imageId }, options))).admitted;
 }
