@@ -12,8 +12,8 @@ library=${FLEET_LIBRARY:-/usr/lib/harmony-fleet}
 
 mkdir -p "$units/service.d" "$units/podman.service.d"
 
-# The unit of a health check is named after its container's ID, to which Podman 5 adds a dash and a suffix. Only a drop-in
-# for all services reaches such units, so the condition must pass at once for any other name.
+# The unit of a health check is named after its container's ID. Podman 5 adds a dash and a suffix, and 6.2 also a prefix.
+# Only a drop-in for all services reaches such units, so the condition must pass at once for any other name.
 sed "s|@LIBRARY@|$library|" >"$units/service.d/harmony-fleet-health.conf" <<'END'
 [Unit]
 # A stop during the condition fails the unit, and Podman 4 needs the unit's name again for the container's next run.
@@ -21,7 +21,7 @@ CollectMode=inactive-or-failed
 
 [Service]
 # Only the exit code 77 skips Podman's check. The timeout ends a stuck script before systemd gives up on the unit.
-ExecCondition=/bin/sh -c 'id=$${1%%%%-*}; [ $${#id} = 64 ] || exit 0; timeout --signal KILL 75 sh @LIBRARY@/health-check.sh "$$id"; [ $$? != 77 ]' sh %N
+ExecCondition=/bin/sh -c 'id=$${1#libpod-healthcheck-}; id=$${id%%%%-*}; [ $${#id} = 64 ] || exit 0; timeout --signal KILL 75 sh @LIBRARY@/health-check.sh "$$id"; [ $$? != 77 ]' sh %N
 END
 
 # This hides systemd's lines about routine starts, but neither failures nor what a service prints. No drop-in could do
