@@ -33,10 +33,11 @@ import {
 } from "./trial_result.ts";
 
 /**
- * How long the updater waits for the guard's verdict in one boot, in ms. The guard needs ten minutes, and then waits for
- * an agent upgrade. A guard that someone has disabled must not keep every later task from the device.
+ * How long the updater waits for the guard's verdict in one boot, in ms. The guard needs up to 22 minutes for each of
+ * settings and packages, and then waits half an hour for an agent upgrade. A guard that someone has disabled must not
+ * keep every later task from the device.
  */
-export const VERDICT_WAIT_MS = 60 * 60_000;
+export const VERDICT_WAIT_MS = 90 * 60_000;
 
 /** JSON needs up to six bytes for a character, and an entry's other fields are far shorter than its error. */
 const FILE_MAX_BYTES = LEDGER_ENTRIES_MAX * 7 * DETAIL_MAX_CHARS;

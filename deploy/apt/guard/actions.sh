@@ -37,13 +37,19 @@ check_new() {
     fire Failed
   elif has_set initramfs || has_set grub; then
     complete_boot_files
-  elif unlocked run_agent_check && unlocked run_apt_check; then
+  elif unlocked run_agent_check && unlocked run_apt_check && unlocked run_settled_checks; then
     cause=''
     fire Passed
   else
     is_suspect=yes
     fire Failed
   fi
+}
+
+run_settled_checks() {
+  await_settled_boot
+  run_nats_check && run_task_check || return 1
+  ! has_copy good "$APT_SOURCE" || run_repository_check
 }
 
 # The task has left the rebuild to this boot, so the new files are not in effect yet.
@@ -118,7 +124,12 @@ has_rebuilt_late() {
 check_apt() {
   if ! unlocked keeping_cause run_apt_check; then
     fire Failed
-  elif [ "$(uptime_seconds)" -le "$((started + QUICK_SECONDS))" ]; then
+    return 0
+  fi
+  first_pass=$(uptime_seconds)
+  if ! unlocked keeping_cause run_settled_checks; then
+    fire Failed
+  elif [ "$first_pass" -le "$((started + QUICK_SECONDS))" ]; then
     fire PassedQuickly
   elif [ -n "$late_task" ] && [ "$late_task" != "$task" ]; then
     fire PassedLateAgain

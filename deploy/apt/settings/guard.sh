@@ -30,6 +30,8 @@ here=${0%/*}
 . "$here/../guard/record.sh"
 # shellcheck source=../guard/checks.sh
 . "$here/../guard/checks.sh"
+# shellcheck source=../guard/settling.sh
+. "$here/../guard/settling.sh"
 # shellcheck source=../guard/actions.sh
 . "$here/../guard/actions.sh"
 # shellcheck source=../guard/switching.sh

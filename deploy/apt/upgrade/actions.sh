@@ -8,6 +8,8 @@ RECHECK_SECONDS=$((TRIAL_SECONDS < 60 ? TRIAL_SECONDS : 60))
 passing_checks() {
   ! retry_until "$(recheck_end)" "$POLL_SECONDS" is_agent_ready || printf 'agent '
   check_end=$(recheck_end)
+  ! run_nats_check >&2 || printf 'nats '
+  check_end=$(recheck_end)
   ! run_task_check >&2 || printf 'task '
   [ -e "$root$APT_SOURCE" ] || return 0
   check_end=$(recheck_end)
@@ -23,6 +25,13 @@ run_counted_checks() {
   check_end=$((started + TRIAL_SECONDS))
   # The settings may have used up the trial's time on a check that does not count here.
   [ "$check_end" -ge "$(recheck_end)" ] || check_end=$(recheck_end)
+  run_counted_apt_checks || return 1
+  await_settled_boot
+  ! does_check_count nats || run_nats_check || return 1
+  run_counted_apt_checks
+}
+
+run_counted_apt_checks() {
   ! does_check_count task || run_task_check || return 1
   ! does_check_count repository || run_repository_check
 }

@@ -85,14 +85,14 @@ const HARMLESS: Readonly<Record<string, Files>> = {
   },
 };
 for (const [title, files] of Object.entries(HARMLESS)) {
-  test(`settings with ${title} pass after one download`, async (space) => {
+  test(`settings with ${title} pass with one download in each round`, async (space) => {
     await install(space, files);
     assertEquals([await space.boot(), space.state], ["runs on", "accepted"]);
-    assertEquals(space.takeCalls(), ["0 systemd-notify --ready", "0 apt-get"]);
+    assertEquals(space.takeCalls(), ["0 systemd-notify --ready", "0 apt-get", "300 apt-get"]);
   });
 }
 
-test("the trial runs the settings' own hooks as apt does, and none of the device's", async (space) => {
+test("the trial runs the settings' own hooks in each round as apt does, and none of the device's", async (space) => {
   await install(space, {
     [APT_CONF]: `DPkg {
       Pre-Invoke { "echo before >>hooks"; };
@@ -103,7 +103,7 @@ test("the trial runs the settings' own hooks as apt does, and none of the device
   });
   const packages = space.read("device/var/lib/dpkg/status");
   await space.boot();
-  assertEquals([space.state, space.read("hooks")], ["accepted", "before\nVERSION 3\nafter\n"]);
+  assertEquals([space.state, space.read("hooks")], ["accepted", "before\nVERSION 3\nafter\n".repeat(2)]);
   assertEquals(space.read("device/var/lib/dpkg/status"), packages);
 });
 

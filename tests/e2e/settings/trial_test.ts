@@ -59,7 +59,7 @@ test("settings that pass both checks stay, and the guard then leaves the boot al
   // systemd may start a newly enabled unit at any time.
   assertEquals([await space.startService(), (await space.record())?.verdict], ["runs on", "installed"]);
   await assertBoot(space, { agentReadyS: 300, repositoryS: 600 }, "runs on: accepted, new");
-  assertEquals(space.takeCalls(), ["0 systemd-notify --ready", "300 apt-get", "600 apt-get"]);
+  assertEquals(space.takeCalls(), ["0 systemd-notify --ready", "300 apt-get", "600 apt-get", "900 apt-get"]);
   assertEquals([SERVICE_LINK, `${GUARD}/good`, `${GUARD}/reserve`].filter((path) => space.has(path)), []);
 });
 

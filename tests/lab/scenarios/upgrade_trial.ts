@@ -14,6 +14,7 @@ import { DEVICE_ID } from "../lab_fleet.ts";
 import { runParts } from "../parts.ts";
 import type { Scenario } from "../scenario.ts";
 import { guardLogs, shortTrial, UPGRADE_GUARD } from "../trials/guard.ts";
+import { lateCut } from "../trials/late_cut.ts";
 import {
   GOOD_PATCHES,
   NETWORK,
@@ -212,6 +213,7 @@ const PARTS = {
   network: cutNetwork,
   pin: pinnedPackage,
   outage,
+  "late-cut": lateCut,
   "bad-settings": badSettings,
   "good-settings": goodSettings,
   updater: newUpdater,

@@ -13,11 +13,14 @@ export const TASK_TIMEOUT_MS = 10 * 60_000;
 /** Where a device keeps its system during an upgrade's trial. */
 export const KEPT_SYSTEM = "/.harmony-fleet-kept";
 
+/** The pause between a trial's two rounds of checks, where a story needs no longer one. */
+const SETTLE_SECONDS = 1;
+
 const TABLE = new URL("../../../deploy/apt/guard/states.sh", import.meta.url);
 
-/** The text of a drop-in that lowers the length of a trial. */
-export function shortTrial(seconds: number): string {
-  return `[Service]\nEnvironment=TRIAL_SECONDS=${seconds}\n`;
+/** The text of a drop-in that lowers the length of a trial, and the pause between its two rounds of checks. */
+export function shortTrial(seconds: number, settleSeconds = SETTLE_SECONDS): string {
+  return `[Service]\nEnvironment=TRIAL_SECONDS=${seconds} SETTLE_SECONDS=${settleSeconds}\n`;
 }
 
 class Guard {
@@ -60,6 +63,15 @@ class Guard {
 
 export const SETTINGS_GUARD = new Guard("settings", "");
 export const UPGRADE_GUARD = new Guard("upgrade", "system-");
+
+/** Spares each trial that passes its pause of two minutes. A {@link shortTrial} overrides this, since its name sorts later. */
+export async function settleQuickly(device: Device): Promise<void> {
+  for (const { unit } of [SETTINGS_GUARD, UPGRADE_GUARD]) {
+    const folder = `/etc/systemd/system/${unit}.d`;
+    await device.sh(`mkdir -p ${folder}`);
+    await device.write(`${folder}/quick.conf`, `[Service]\nEnvironment=SETTLE_SECONDS=${SETTLE_SECONDS}\n`);
+  }
+}
 
 /** The latest lines that the guards of both trials have logged. */
 export async function guardLogs(device: Device): Promise<string> {

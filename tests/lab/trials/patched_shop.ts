@@ -96,11 +96,11 @@ export class PatchedShop {
     return this.shop.publish(name, { ...files, "../grants": "--upgrade-trial\n" }, `${NETWORK}, ${TOOL}`);
   }
 
-  /** Adds a new version of {@link NETWORK} to the repository, and returns that version. */
-  async addNetwork(quality: "good" | "bad", scripts: Pick<LabPackage, "postinst"> = {}): Promise<string> {
+  /** Adds a new version of {@link NETWORK} to the repository, and returns that version. `changes` may bring another fault. */
+  async addNetwork(quality: "good" | "bad", changes: Pick<LabPackage, "files" | "postinst"> = {}): Promise<string> {
     const version = `${++this.#version}`;
     const files = quality === "bad" ? NETWORK_FAULT : {};
-    await buildLabPackage({ name: NETWORK, version, files, ...scripts }, this.shop.packages.folder);
+    await buildLabPackage({ name: NETWORK, version, files, ...changes }, this.shop.packages.folder);
     return version;
   }
 

@@ -14,7 +14,7 @@ import { type PackageLab, withSubscription } from "../package_lab.ts";
 import { RealStack, STACK_TOOLS } from "../real_stack/real_stack.ts";
 import { StackClient } from "../real_stack/stack_client.ts";
 import { SECOND_ID, startSecondDevice } from "../second_device.ts";
-import { SETTINGS_GUARD, TASK_TIMEOUT_MS, UPGRADE_GUARD } from "./guard.ts";
+import { SETTINGS_GUARD, settleQuickly, TASK_TIMEOUT_MS, UPGRADE_GUARD } from "./guard.ts";
 import { keepOn } from "./power.ts";
 import { CERTIFICATE, type Files, publishSettings } from "./settings.ts";
 
@@ -122,6 +122,7 @@ export function withShop(
     await using stack = await RealStack.start(lab);
     await using second = await startSecondDevice(lab, secondOptions);
     await subscribe(lab, packages, second);
+    await Promise.all([lab.device, second].map(settleQuickly));
     await stack.release(packages.fleetctl);
     await using client = new StackClient(lab.device, CLIENT_PAUSE_MS);
     await using _canaryOn = keepOn(lab.device);

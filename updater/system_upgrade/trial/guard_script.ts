@@ -12,6 +12,7 @@ import nextTask from "../../../deploy/apt/guard/next_task.sh" with { type: "text
 import originals from "../../../deploy/apt/guard/originals.sh" with { type: "text" };
 import record from "../../../deploy/apt/guard/record.sh" with { type: "text" };
 import runtime from "../../../deploy/apt/guard/runtime.sh" with { type: "text" };
+import settling from "../../../deploy/apt/guard/settling.sh" with { type: "text" };
 import states from "../../../deploy/apt/guard/states.sh" with { type: "text" };
 import switching from "../../../deploy/apt/guard/switching.sh" with { type: "text" };
 import system from "../../../deploy/apt/guard/system.sh" with { type: "text" };
@@ -34,6 +35,7 @@ const PARTS: Readonly<Record<string, string>> = {
   "../guard/states.sh": states,
   "../guard/record.sh": record,
   "../guard/checks.sh": checks,
+  "../guard/settling.sh": settling,
   "../guard/actions.sh": settingsActions,
   "../guard/switching.sh": switching,
   "../guard/originals.sh": originals,
