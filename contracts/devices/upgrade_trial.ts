@@ -16,9 +16,14 @@ export const TRIAL_OBSTACLES = [
   "TooLittleSpace",
   "ReleaseChange",
   "KernelRemoved",
+  "ConnectsLate",
   "GuardFailed",
 ] as const;
 export type TrialObstacleReason = (typeof TRIAL_OBSTACLES)[number];
+
+/** How the next trial differs on a device that connects late after a boot. */
+const LATE_TRIALS = ["long", "skipped"] as const;
+export type LateTrial = (typeof LATE_TRIALS)[number];
 
 /** Maximum length of a failed check or of an obstacle's detail, in characters. */
 export const TRIAL_TEXT_MAX_CHARS = 256;
@@ -45,6 +50,10 @@ export type UndonePackages = NonNullable<UpgradeTrial["undone"]>;
 export const upgradeTrial: Decoder<UpgradeTrial> = object({
   obstacle: described("Why the last system upgrade ran without a trial.", optional(trialObstacle)),
   undone: described("The package versions that the device has undone, and still lacks.", optional(undonePackages)),
+  nextTrial: described(
+    "Set if the device connects late. With long, its next trial lasts an hour. With skipped, its next upgrade has none.",
+    optional(oneOfOr(LATE_TRIALS, "long")),
+  ),
 });
 /**
  * The report of a device whose upgrade trial is turned on. It is empty if all is well.
@@ -70,4 +79,6 @@ export type UpgradeTrial = {
     /** The first few versions, each as `NAME=VERSION`. */
     readonly packages: string[];
   };
+  /** Set if the device connects late. With `long`, its next trial lasts an hour. With `skipped`, its next upgrade has none. */
+  readonly nextTrial?: "long" | "skipped";
 };

@@ -6,6 +6,7 @@
 import { SETTINGS_PACKAGE } from "../../contracts/devices/settings.ts";
 import type { TrialObstacleReason } from "../../contracts/devices/upgrade_trial.ts";
 import {
+  type AgentStart,
   parseUpgradeRecord,
   type TrialSetting,
   type UpgradeGuard,
@@ -31,6 +32,10 @@ export class FakeUpgradeGuard implements UpgradeGuard {
   kept: SystemCopy | undefined;
   /** Whether the guard expects dpkg to run: after `keep`, and before `finish`. */
   isUpgrading = false;
+  /** How long after this boot the agent has become ready, in seconds. A usual trial has 600. */
+  readySeconds = 3_000;
+  #boots = 0;
+  #isLong = false;
   readonly #copySystem: () => Promise<SystemCopy>;
 
   constructor(copySystem: () => Promise<SystemCopy>) {
@@ -45,8 +50,13 @@ export class FakeUpgradeGuard implements UpgradeGuard {
     return Promise.resolve(this.record);
   }
 
-  async keep(attemptId: string): Promise<string | undefined> {
+  readAgentStart(): Promise<AgentStart> {
+    return Promise.resolve({ bootId: `${this.#boots}`, readySeconds: this.readySeconds });
+  }
+
+  async keep(attemptId: string, _signal?: AbortSignal, isLong = false): Promise<string | undefined> {
     if (this.obstacle === "GuardFailed") return "perl: not found";
+    if (this.kept === undefined) this.#isLong = isLong;
     if (this.obstacle === undefined) this.kept ??= await this.#copySystem();
     this.isUpgrading = this.kept !== undefined;
     const fields = this.kept
@@ -71,6 +81,7 @@ export class FakeUpgradeGuard implements UpgradeGuard {
 
   /** Begins the trial of a kept system, as a boot does. */
   beginTrial(): void {
+    this.#boots++;
     if (this.kept) this.record = this.#recordWith("verdict=pending");
   }
 
@@ -87,7 +98,7 @@ export class FakeUpgradeGuard implements UpgradeGuard {
     }
     const brought = await this.#brought();
     this.kept.restore();
-    const fields = end === "fails" ? "is_suspect=yes\ncause=the network was down" : "cause=NATS was down";
+    const fields = end === "fails" ? "is_suspect=yes\ncause=the network was down" : "cause=NATS was down\nis_late=yes";
     this.#end({ ...this.#recordWith(`verdict=undecided\n${fields}`), brought });
   }
 
@@ -97,7 +108,9 @@ export class FakeUpgradeGuard implements UpgradeGuard {
   }
 
   #recordWith(fields: string, task = this.record?.task): UpgradeRecord {
-    return parseUpgradeRecord(`task=${task}\n${fields}`);
+    return parseUpgradeRecord(
+      `task=${task}\nboot=${this.#boots}\nis_long=${this.#isLong ? "yes" : "no"}\nusual_seconds=600\n${fields}`,
+    );
   }
 
   #end(record: UpgradeRecord): void {

@@ -185,8 +185,9 @@ function systemUpgradeLines(status: SystemUpgradeStatus): string[] {
 
 function trialLines({ upgradeTrial }: UpdaterState, versions: readonly UndoneVersion[]): string[] {
   if (upgradeTrial === undefined) return [];
-  const { obstacle, undone } = upgradeTrial;
-  const trial = field("trial", obstacle ? `on, but not used (${obstacle.reason}): ${obstacle.detail}` : "on");
+  const { nextTrial, obstacle, undone } = upgradeTrial;
+  const use = obstacle ? `on, but not used (${obstacle.reason}): ${obstacle.detail}` : "on";
+  const trial = field("trial", nextTrial ? `${use}; the next is ${nextTrial}, since the device connects late` : use);
   if (undone === undefined) return trial;
   const named = versions.length > 0 ? versions.map((one) => `${versionText(one)} (${one.standing})`) : undone.packages;
   const more = undone.count - named.length;

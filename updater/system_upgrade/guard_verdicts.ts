@@ -38,6 +38,8 @@ import {
  * keep every later task from the device.
  */
 export const VERDICT_WAIT_MS = 90 * 60_000;
+/** The wait during a long trial, in ms. Each of the four rounds of checks may take 50 minutes more. */
+export const LONG_VERDICT_WAIT_MS = VERDICT_WAIT_MS + 4 * 50 * 60_000;
 
 /** JSON needs up to six bytes for a character, and an entry's other fields are far shorter than its error. */
 const FILE_MAX_BYTES = LEDGER_ENTRIES_MAX * 7 * DETAIL_MAX_CHARS;
@@ -148,7 +150,9 @@ export class GuardVerdicts {
   }
 
   get #isOverdue(): boolean {
-    return this.#options.clock.monotonicMs() - (this.#owedSinceMs ?? Infinity) >= VERDICT_WAIT_MS;
+    const { clock, trial } = this.#options;
+    const waitMs = trial?.isLong ? LONG_VERDICT_WAIT_MS : VERDICT_WAIT_MS;
+    return clock.monotonicMs() - (this.#owedSinceMs ?? Infinity) >= waitMs;
   }
 
   async #load(): Promise<void> {

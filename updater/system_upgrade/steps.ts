@@ -187,7 +187,7 @@ async function download(
   const result = await packages.download(signal, scope);
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   // A download can take hours, and others' edits of `/etc` meanwhile must not count as the upgrade's.
-  await trial?.extend(signal);
+  await trial?.beginInstall(signal);
   return { kind: "PackagesDownloaded", fallback: await fallback.activate(signal) };
 }
 

@@ -47,8 +47,8 @@ export interface TrialSteps {
   isSystemKept(): Promise<boolean>;
   /** Keeps the system if the task has a trial. If the guard cannot, the task has no trial afterwards. */
   keep(signal: AbortSignal): Promise<void>;
-  /** If a system is kept, tells the guard that dpkg is about to run. That holds even if the trial is off by now. */
-  extend(signal: AbortSignal): Promise<void>;
+  /** Notes that dpkg is about to run. If a system is kept, tells the guard, even if the trial is off by now. */
+  beginInstall(signal: AbortSignal): Promise<void>;
   /** Drops any kept system, and lets the task go on without a trial. */
   giveUp(obstacle: Obstacle, signal: AbortSignal): Promise<void>;
   /** Notes that dpkg has completed the upgrade. If a system is kept, the downloads are removed once its trial passes. */
@@ -70,6 +70,8 @@ export interface TrialSteps {
 export interface TrialVerdicts {
   /** Whether the guard is checking or undoing packages. */
   readonly isPending: boolean;
+  /** Whether a system is kept for the long trial of a device that connects late. */
+  readonly isLong: boolean;
   /** Undefined if the trial is turned off, or is only a default that this device can never use. */
   readonly report: UpgradeTrial | undefined;
   /** Reads the guard's record, and stores a new verdict. */

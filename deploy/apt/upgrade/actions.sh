@@ -154,7 +154,7 @@ schedule_reset() {
     open(my $trigger, ">", $path) or die;
     sleep $seconds;
     for (1 .. 900) { -d $stopping or last; sleep 1 }
-    for my $key (qw(s u b)) { syswrite($trigger, $key); sleep 5 }' "$root/proc/sysrq-trigger" "$TRIAL_SECONDS" \
+    for my $key (qw(s u b)) { syswrite($trigger, $key); sleep 5 }' "$root/proc/sysrq-trigger" "$USUAL_TRIAL_SECONDS" \
     "$root/sys/fs/cgroup/system.slice/fleet-containers-stop.service" 2>/dev/null || :
 }
 
@@ -170,7 +170,7 @@ check_old_system() {
   let_boot_continue
   # The new files may be what has filled the disk.
   never_fail forget_system
-  if [ "$has_failed_check" = yes ] && [ "$boots" = 1 ] && keeping_cause run_counted_checks; then is_suspect=yes; fi
+  compare_old_system
   fire Compared
 }
 

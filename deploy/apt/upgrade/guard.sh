@@ -2,7 +2,7 @@
 # The guard of a system upgrade. It keeps the system before dpkg runs, puts the new one on trial at the next boot, and goes
 # back if that cuts the device off (docs/design/system-upgrades.md#the-trial-of-packages).
 #
-# The updater carries this script, joined with its parts, and runs "keep TASK", "finish" and "drop". The script copies
+# The updater carries this script, joined with its parts, and runs "keep TASK [long]", "finish" and "drop". The script copies
 # itself to $UPGRADE_GUARD, which no settings package touches, and systemd runs "guard.sh watch" from there.
 #
 # shellcheck source-path=SCRIPTDIR disable=SC2034,SC2119,SC2120 # The guard uses only a part of the installer's files.
@@ -45,6 +45,8 @@ here=${0%/*}
 . "$here/../guard/system.sh"
 # shellcheck source=actions.sh
 . "$here/actions.sh"
+# shellcheck source=long_trial.sh
+. "$here/long_trial.sh"
 # shellcheck source=settings_layer.sh
 . "$here/settings_layer.sh"
 # shellcheck source=kept_system.sh
@@ -61,6 +63,7 @@ use_system_layer() {
   layer_folder=$UPGRADE_GUARD service=$UPGRADE_SERVICE first_state=system-accepted
   # Here, is_suspect says that a check has failed and the old system has then passed. $tries counts repeated rollbacks.
   record_fields='state verdict boot started task boots cause is_suspect tries checks has_failed_check left_database obstacle'
+  record_fields="$record_fields is_long is_late usual_seconds"
   begin_upgrade ''
 }
 
@@ -73,20 +76,23 @@ begin_upgrade() {
   left_database=''
   # Why there is no trial; see obstacles.sh.
   obstacle=''
+  # Whether the trial is long, and whether the old system has not passed either; see long_trial.sh.
+  is_long=no is_late=no usual_seconds=''
 }
 
-# keep TASK: a task is about to run dpkg.
+# keep TASK [long]: a task is about to run dpkg.
 keep() {
   install -d -m 700 -- "$root$UPGRADE_GUARD"
   lock_and_read
   case $(column_of_state VERDICT) in
-    accepted | undecided) begin_trial "$1" ;;
+    accepted | undecided) begin_trial "$@" ;;
     *) extend_trial "$1" ;;
   esac
 }
 
 begin_trial() {
   begin_upgrade "$1"
+  [ "${2:-}" != long ] || is_long=yes
   cmp -s -- "$0" "$root$UPGRADE_GUARD/guard.sh" || put_copy "$0" "$root$UPGRADE_GUARD/guard.sh"
   # The service comes first, so that it deletes what a power cut leaves of the kept system.
   order_settings_service
@@ -143,13 +149,14 @@ use_system_layer
 case ${1:-}:$# in
   watch:1)
     pause_settings_service
+    set_trial_length
     watch
     ;;
-  keep:2) keep "$2" ;;
+  keep:2 | keep:3) keep "$2" "${3:-}" ;;
   finish:1 | drop:1)
     [ -d "$root$UPGRADE_GUARD" ] || exit 0
     lock_and_read
     "$1"
     ;;
-  *) echo 'usage: guard.sh watch | keep TASK | finish | drop' >&2 && exit "$EXIT_USAGE" ;;
+  *) echo 'usage: guard.sh watch | keep TASK [long] | finish | drop' >&2 && exit "$EXIT_USAGE" ;;
 esac

@@ -406,6 +406,10 @@ spec:
                             type: string
                             maxLength: 128
                             pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    nextTrial:
+                      description: Set if the device connects late. With long, its next trial lasts an hour. With skipped, its next upgrade
+                        has none.
+                      type: string
                 supportProblem:
                   description: Why the agent cannot use support.json. Text, up to 1024 characters.
                   type: string

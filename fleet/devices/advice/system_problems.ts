@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { TrialObstacleReason, UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
+import type { LateTrial, TrialObstacleReason, UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { withCause } from "../../display/format.ts";
 import { commandStep, logsAction } from "../../display/suggestions.ts";
@@ -28,7 +28,14 @@ const OBSTACLE_STEPS: Readonly<Record<TrialObstacleReason, string>> = {
   TooLittleSpace: "free up space, so that the next upgrade can keep the old system",
   ReleaseChange: "wait for the next upgrade within the new Debian version, which has a trial again",
   KernelRemoved: "free up space in /boot, so that no kernel has to go during an upgrade",
+  ConnectsLate:
+    "wait for the next upgrade, which has a trial again; if the device never connects within an hour of a boot, turn the trial off",
   GuardFailed: "correct that cause; the next upgrade tries again",
+};
+
+const LATE_STEPS: Readonly<Record<LateTrial, string>> = {
+  long: "start a task, which tries the packages for an hour, because the old system did not connect in time either",
+  skipped: "start a task, which installs the packages without a trial; if you suspect one of them, pin it first",
 };
 
 export const SYSTEM_PROBLEMS = {
@@ -134,14 +141,15 @@ function undonePackagesRemedy({ detail, name, status: { upgradeTrial = {} } }: A
   };
 }
 
-function undonePackagesSteps({ obstacle, undone }: UpgradeTrial): Steps {
-  if (obstacle !== undefined) {
+function undonePackagesSteps({ nextTrial, obstacle, undone }: UpgradeTrial): Steps {
+  if (obstacle !== undefined && obstacle.reason !== "ConnectsLate") {
     return [
       "make the trial available again, because the device holds suspect versions back without one",
       `${PIN_OR_WAIT}; turning the trial off before that would install it`,
     ];
   }
   if (undone?.verdict === "rejected") return [PIN_OR_WAIT, "the next task after that tries the other packages again"];
+  if (nextTrial !== undefined) return [LATE_STEPS[nextTrial]];
   return [
     "if an outage or a power cut explains it, start a task, which tries the packages again",
     `otherwise, ${PIN_OR_WAIT}`,

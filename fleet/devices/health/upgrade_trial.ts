@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { TrialObstacle, UndonePackages } from "../../../contracts/devices/upgrade_trial.ts";
+import type { LateTrial, TrialObstacle, UndonePackages } from "../../../contracts/devices/upgrade_trial.ts";
 import type { Device } from "../../../contracts/membership/device_resource.ts";
 import { type Field, toned } from "../../display/blocks.ts";
 import { partialList, withDetail } from "../../display/format.ts";
@@ -12,6 +12,11 @@ import { isCanary } from "../../rollout/target.ts";
 
 /** How many undone packages `fleetctl status` names for one device. `fleetctl describe` names all that are reported. */
 const PACKAGES_IN_STATUS_MAX = 5;
+
+const LATE_TRIAL_TEXTS: Readonly<Record<LateTrial, string>> = {
+  long: "the device connects late, so its next trial lasts an hour",
+  skipped: "the device connects late, so its next upgrade has no trial",
+};
 
 interface TrialProblem {
   readonly code: "CanaryPackagesUndone" | "PackagesUndone" | "UpgradeTrialUnavailable";
@@ -31,11 +36,15 @@ export function upgradeTrialProblems({ metadata, status }: Device): TrialProblem
   return problems;
 }
 
-/** The line of `fleetctl describe device` that shows whether the trial is on. It is left out if the trial is off. */
+/** The line of `fleetctl describe device` that shows whether the trial is on, and which applies. It is left out if the trial is off. */
 export function upgradeTrialField({ status }: Device): Field {
   const trial = status?.upgradeTrial;
-  if (trial?.obstacle === undefined) return ["Upgrade trial", trial && "on"];
-  return ["Upgrade trial", toned(withDetail("on, but unavailable", trial.obstacle.reason), "busy")];
+  if (trial === undefined) return ["Upgrade trial", undefined];
+  const { nextTrial, obstacle } = trial;
+  // That obstacle lasts for only one task.
+  const isUnavailable = obstacle !== undefined && obstacle.reason !== "ConnectsLate";
+  if (isUnavailable) return ["Upgrade trial", toned(withDetail("on, but unavailable", obstacle.reason), "busy")];
+  return ["Upgrade trial", nextTrial === undefined ? "on" : toned(`on; ${LATE_TRIAL_TEXTS[nextTrial]}`, "busy")];
 }
 
 export function undonePackagesText({ cause, count, packages, verdict }: UndonePackages): string {

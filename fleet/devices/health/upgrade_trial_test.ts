@@ -56,6 +56,24 @@ Deno.test("describe does not advise turning the trial off at once while that wou
   assertMatch((await outputFor({ obstacle: lasting, undone })).describe, /pinned or fixed, turn the trial off/);
 });
 
+Deno.test("describe says which trial a device gets that connects late, and what its next task does", async () => {
+  const undecided = { ...undone, verdict: "undecided" } as const;
+  const describe = async (report: UpgradeTrial) => (await outputFor(report)).describe;
+  assertMatch(
+    await describe({ undone: undecided, nextTrial: "long" }),
+    /next trial lasts an hour.*packages for an hour/,
+  );
+  const late = { reason: "ConnectsLate", detail: "two rollbacks" };
+  assertMatch(
+    await describe({ undone: undecided, obstacle: late, nextTrial: "skipped" }),
+    /on; the device connects late, so its next upgrade has no trial.*installs the packages without a trial/,
+  );
+  assertMatch(
+    await describe({ obstacle: late, nextTrial: "long" }),
+    /lasts an hour.*\(ConnectsLate\).*has a trial again/,
+  );
+});
+
 Deno.test("status shortens a long list of undone packages, and both commands count the rest", async () => {
   const packages = Array.from({ length: 24 }, (_, index) => `lib${index + 1}=1`);
   const { describe, status } = await outputFor({ undone: { ...undone, packages, count: 61 } });

@@ -8,12 +8,13 @@ import type { UnitCommand } from "../../../updater/system_upgrade/ports.ts";
 import { upgradeGuardScript } from "../../../updater/system_upgrade/trial/guard_script.ts";
 import { ScriptGuard } from "../../../updater/system_upgrade/trial/script_guard.ts";
 import type { UpgradeGuard } from "../../../updater/system_upgrade/trial/upgrade_guard.ts";
-import { badPackages, test } from "../../integration/apt/trial_device.ts";
+import { badPackages, OFFLINE, test } from "../../integration/apt/trial_device.ts";
 
 async function summaryOf(guard: UpgradeGuard): Promise<string> {
-  const { brought = [], isSuspect, obstacle, task, verdict } = await guard.read() ?? {};
+  const { brought = [], isLong, isSuspect, late, obstacle, task, verdict } = await guard.read() ?? {};
   const versions = brought.map(({ name, version }) => `${name}=${version}`);
-  return [task, verdict, isSuspect && "suspect", obstacle?.reason, ...versions].filter(Boolean).join(" ");
+  const flags = [isLong && "long", isSuspect && "suspect", late && `later than ${late.usualSeconds}`];
+  return [task, verdict, ...flags, obstacle?.reason, ...versions].filter(Boolean).join(" ");
 }
 
 test("the real guard and its fake keep, finish, undo and drop alike", async (device, space) => {
@@ -49,6 +50,14 @@ test("the real guard and its fake keep, finish, undo and drop alike", async (dev
   await device.settle(badPackages);
   await assertBoth(finish, "c undecided suspect network=2");
 
+  await assertBoth((guard) => guard.keep("late", signal, true), "late installed long");
+  await space.dpkg("--install", "new.deb");
+  await assertBoth(finish, "late installed long");
+  await fake.endTrial("outage");
+  await device.settle(() => ({ ...OFFLINE, powerOffS: 7_200 }));
+  await assertBoth(finish, "late undecided long later than 600 network=2");
+
+  space.powerOn({});
   await assertBoth(keep("d"), "d installed");
   space.write({ "device/fails": "" });
   await space.dpkg("--install", "new.deb");

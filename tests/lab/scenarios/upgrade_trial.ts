@@ -15,6 +15,7 @@ import { runParts } from "../parts.ts";
 import type { Scenario } from "../scenario.ts";
 import { guardLogs, shortTrial, UPGRADE_GUARD } from "../trials/guard.ts";
 import { lateCut } from "../trials/late_cut.ts";
+import { lateLink } from "../trials/late_link.ts";
 import {
   GOOD_PATCHES,
   NETWORK,
@@ -214,6 +215,7 @@ const PARTS = {
   pin: pinnedPackage,
   outage,
   "late-cut": lateCut,
+  "late-link": lateLink,
   "bad-settings": badSettings,
   "good-settings": goodSettings,
   updater: newUpdater,

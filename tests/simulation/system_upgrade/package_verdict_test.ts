@@ -34,6 +34,7 @@ Deno.test("rejected versions fail every task and let other patches in, until a f
   assertEquals([await device.task(), device.boots], ["PackagesRejected", 2]);
 
   device.offered["other"] = "2";
+  device.guard.readySeconds = 5;
   assertEquals(await device.task("outage"), "PackagesRejected");
   assertStringIncludes(
     device.updater.status?.error ?? "",
@@ -60,12 +61,12 @@ Deno.test("only a task that was rolled back reports its changes as undone, also 
 
 Deno.test("outages reject nothing, and one failure counts once however often the updater restarts", async () => {
   const device = await UpgradingDevice.create({ good: "2" });
-  for (const end of ["outage", "outage", "fails", "outage"] as const) {
+  for (const end of ["outage", "fails", "outage"] as const) {
     assertEquals(await device.task(end), "PackagesUndecided");
     await device.startUpdater();
     assertEquals((await device.report())?.undone?.verdict, "undecided");
   }
-  assertEquals([await device.task(), await device.report()], ["Upgraded", {}]);
+  assertEquals([await device.task(), (await device.report())?.undone], ["Upgraded", undefined]);
 });
 
 Deno.test("the fix for a bad updater frees the patches that were rejected beside it", async () => {

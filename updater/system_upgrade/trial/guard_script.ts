@@ -20,6 +20,7 @@ import debian13 from "../../../deploy/apt/settings/debian_13.sh" with { type: "t
 import systemActions from "../../../deploy/apt/upgrade/actions.sh" with { type: "text" };
 import guard from "../../../deploy/apt/upgrade/guard.sh" with { type: "text" };
 import keptSystem from "../../../deploy/apt/upgrade/kept_system.sh" with { type: "text" };
+import longTrial from "../../../deploy/apt/upgrade/long_trial.sh" with { type: "text" };
 import obstacles from "../../../deploy/apt/upgrade/obstacles.sh" with { type: "text" };
 import settingsLayer from "../../../deploy/apt/upgrade/settings_layer.sh" with { type: "text" };
 import singleFiles from "../../../deploy/apt/upgrade/single_files.sh" with { type: "text" };
@@ -44,6 +45,7 @@ const PARTS: Readonly<Record<string, string>> = {
   "../guard/next_task.sh": nextTask,
   "../guard/system.sh": system,
   "actions.sh": systemActions,
+  "long_trial.sh": longTrial,
   "settings_layer.sh": settingsLayer,
   "kept_system.sh": keptSystem,
   "single_files.sh": singleFiles,

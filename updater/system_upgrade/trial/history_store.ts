@@ -3,7 +3,16 @@
  *
  * @module
  */
-import { decodeBytes, type Decoder, flag, list, object, oneOfOr, optional } from "../../../contracts/core/codec.ts";
+import {
+  decodeBytes,
+  type Decoder,
+  flag,
+  integer,
+  list,
+  object,
+  oneOfOr,
+  optional,
+} from "../../../contracts/core/codec.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { detail, shortText } from "../../../contracts/core/formats.ts";
 import type { ManagedPaths } from "../../../contracts/core/managed_paths.ts";
@@ -36,6 +45,7 @@ const trialHistory: Decoder<TrialHistory> = object({
   obstacle: optional(object({ reason: oneOfOr(TRIAL_OBSTACLES, "GuardFailed"), detail })),
   cause: optional(detail),
   rejectionCause: optional(detail),
+  lateness: optional(object({ rollbacks: integer(0), usualSeconds: integer(0), isLate: flag, hasRestored: flag })),
   versions: list(
     object({ ...VERSION_FIELDS, standing: oneOfOr(STANDINGS, "suspect"), isWanted: flag, isInstalled: flag }),
     UNDONE_VERSIONS_MAX,

@@ -17,12 +17,29 @@ import {
   judgePackages,
   reportFor,
   withChoice,
+  withLateness,
   withNewTask,
   withTaskChange,
   withVerdict,
 } from "./trial_history.ts";
+import { afterAgentStart, afterSkip, nextTrial } from "./lateness.ts";
 import { afterAcceptance, afterInstall, lackingVersions, versionsToHold } from "./undone_versions.ts";
-import { isKept, type TrialSetting, trialText, type UpgradeGuard, type UpgradeRecord } from "./upgrade_guard.ts";
+import {
+  type AgentStart,
+  isKept,
+  type TrialSetting,
+  trialText,
+  type UpgradeGuard,
+  type UpgradeRecord,
+} from "./upgrade_guard.ts";
+
+/** A refresh cannot be aborted. Each command that it runs is short, and has a timeout. */
+const NO_ABORT = new AbortController().signal;
+
+const CONNECTS_LATE: Obstacle = {
+  reason: "ConnectsLate",
+  detail: "after two rollbacks in a row, the old system did not pass its checks either",
+};
 
 interface PackageTrialOptions extends HistoryStoreOptions {
   readonly guard: UpgradeGuard;
@@ -37,6 +54,7 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
   readonly #reads = new Mutex();
   #record: UpgradeRecord | null = null;
   #setting: TrialSetting = "off";
+  #agentStart: AgentStart | undefined;
 
   private constructor(options: PackageTrialOptions, store: HistoryStore) {
     this.#options = options;
@@ -71,6 +89,10 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
     return this.#record?.verdict === "pending";
   }
 
+  get isLong(): boolean {
+    return isKept(this.#record) && this.#record?.isLong === true;
+  }
+
   get report(): UpgradeTrial | undefined {
     return reportFor(this.#setting, this.#store.history);
   }
@@ -81,8 +103,9 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
       this.#setting = await guard.readSetting();
       this.#record = await guard.read();
       // After a rollback, the downloads stay for the next task.
-      if (hasJustPassed(this.#store.history, this.#record)) await packages.tidy(new AbortController().signal);
+      if (hasJustPassed(this.#store.history, this.#record)) await packages.tidy(NO_ABORT);
       await this.#store.update((history) => withVerdict(history, this.#record));
+      await this.#noteAgentStart();
     });
   }
 
@@ -113,10 +136,12 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
 
   async keep(signal: AbortSignal): Promise<void> {
     const { task } = this.#store.history;
-    if (task?.trial !== "on") return await this.extend(signal);
+    if (task?.trial !== "on") return await this.#extend(signal);
+    const next = nextTrial(this.#store.history.lateness);
+    if (next === "skipped") return await this.giveUp(CONNECTS_LATE, signal);
     // The guard overwrites its last verdict, so that must be on disk first.
     await this.flush();
-    const failure = await this.#options.guard.keep(task.attemptId, signal);
+    const failure = await this.#options.guard.keep(task.attemptId, signal, next === "long");
     await this.refresh();
     const record = this.#record?.task === task.attemptId ? this.#record : null;
     if (failure === undefined && record?.verdict === "installed") {
@@ -127,7 +152,13 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
     await this.giveUp(record?.obstacle ?? { reason: "GuardFailed", detail }, signal);
   }
 
-  async extend(signal: AbortSignal): Promise<void> {
+  async beginInstall(signal: AbortSignal): Promise<void> {
+    // A task that fails before this point has not used up the one upgrade without a trial.
+    if (!this.hasTrial) await this.#store.update((history) => withLateness(history, afterSkip));
+    await this.#extend(signal);
+  }
+
+  async #extend(signal: AbortSignal): Promise<void> {
     const { task } = this.#store.history;
     if (task !== undefined && await this.isSystemKept()) await this.#options.guard.keep(task.attemptId, signal);
   }
@@ -168,6 +199,13 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
 
   flush(): Promise<void> {
     return this.#store.flush();
+  }
+
+  async #noteAgentStart(): Promise<void> {
+    if (nextTrial(this.#store.history.lateness) === undefined || isKept(this.#record)) return;
+    const start = this.#agentStart ??= await this.#options.guard.readAgentStart(NO_ABORT);
+    if (start === undefined) return;
+    await this.#store.update((history) => withLateness(history, (late) => afterAgentStart(late, start, this.#record)));
   }
 
   async #drop(signal: AbortSignal): Promise<void> {

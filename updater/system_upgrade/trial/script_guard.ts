@@ -10,6 +10,7 @@ import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { UnitCommand } from "../ports.ts";
 import {
+  type AgentStart,
   parseBrought,
   parseUpgradeRecord,
   type TrialSetting,
@@ -24,6 +25,13 @@ const GUARD_FOLDER = "/etc/harmony-fleet-upgrade";
 const FILE_MAX_BYTES = 1_024 * 1_024;
 /** Timeout for a command of the guard, in ms. It may wait for a check, and link all of `/usr` on an SD card. */
 const COMMAND_TIMEOUT_MS = 20 * 60_000;
+/** Timeout for a question to systemd, in ms. The agent's request for the updater's status waits for the answer. */
+const QUERY_TIMEOUT_MS = 5_000;
+
+/** Prints the boot id, and the monotonic times in microseconds at which systemd started and the agent became ready. */
+const PRINT_AGENT_START = `cat /proc/sys/kernel/random/boot_id
+systemctl show --value --property UserspaceTimestampMonotonic
+systemctl show --value --property ActiveEnterTimestampMonotonic fleet-agent.service`;
 
 interface ScriptGuardOptions {
   readonly fs: FileSystem;
@@ -72,8 +80,15 @@ export class ScriptGuard implements UpgradeGuard {
     }
   }
 
-  keep(attemptId: string, signal: AbortSignal): Promise<string | undefined> {
-    return this.#run(["keep", attemptId], signal);
+  async readAgentStart(signal: AbortSignal): Promise<AgentStart | undefined> {
+    const { stdout } = await this.#options.command(["sh", "-c", PRINT_AGENT_START], QUERY_TIMEOUT_MS, signal);
+    // systemd gives the time 0 to a unit that has not been active.
+    const [, bootId, systemdUs, agentUs] = /^(\S+)\n(\d+)\n([1-9]\d*)$/.exec(stdout.trim()) ?? [];
+    return bootId === undefined ? undefined : { bootId, readySeconds: (Number(agentUs) - Number(systemdUs)) / 1e6 };
+  }
+
+  keep(attemptId: string, signal: AbortSignal, isLong = false): Promise<string | undefined> {
+    return this.#run(["keep", attemptId, ...isLong ? ["long"] : []], signal);
   }
 
   async finish(signal: AbortSignal): Promise<void> {

@@ -47,7 +47,14 @@ Deno.test("read() lists each undone version once, and skips lines that are no ve
     [BROUGHT]: "libstdc++6 amd64 1:2~a+b-1\nlibstdc++6 i386 1:2~a+b-1\n* all *\ntorn amd",
   });
   const brought = [{ name: "libstdc++6", version: "1:2~a+b-1" }];
-  assertEquals(await guard.read(), { verdict: "undecided", task: "t-1", cause: "a=b", isSuspect: true, brought });
+  const fields = { task: "t-1", cause: "a=b", isSuspect: true, isLong: false };
+  assertEquals(await guard.read(), { verdict: "undecided", ...fields, brought });
+});
+
+Deno.test("readAgentStart() counts from the start of systemd, and knows nothing before the agent is ready", async () => {
+  const read = async (stdout: string) => (await guardWith({}, { stdout })).readAgentStart(new AbortController().signal);
+  assertEquals(await read("b-1\n2000000\n9500000\n"), { bootId: "b-1", readySeconds: 7.5 });
+  for (const stdout of ["b-1\n2000000\n0\n", "b-1\n", ""]) assertEquals(await read(stdout), undefined);
 });
 
 Deno.test("a record that is empty, unknown or unreadable accepts nothing", async () => {

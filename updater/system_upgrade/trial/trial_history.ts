@@ -12,6 +12,7 @@ import type { LedgerRun } from "../../../contracts/updater/ledger.ts";
 import type { AptChoice, Obstacle, PlanDifference } from "../trial_port.ts";
 import { type FailedResult, failedResult, hasDoneAllSteps, type TrialResult } from "../trial_result.ts";
 import { isAmong, type PackageVersion, shortList, versionText, without } from "../upgrade_plan.ts";
+import { afterComparison, afterPass, type Lateness, nextTrial } from "./lateness.ts";
 import { afterChoice, afterRollback, isRejected, lackingVersions, type UndoneVersion } from "./undone_versions.ts";
 import { isKept, type TrialSetting, trialText, type UpgradeRecord } from "./upgrade_guard.ts";
 
@@ -40,6 +41,7 @@ export interface TrialHistory {
   readonly cause?: string;
   /** The failed check of the latest rollback that has rejected a version. */
   readonly rejectionCause?: string;
+  readonly lateness?: Lateness;
   /** Oldest first. */
   readonly versions: readonly UndoneVersion[];
 }
@@ -55,7 +57,7 @@ function newTask(attemptId: string, trial: TrialTask["trial"]): TrialTask {
   return { attemptId, trial, heldBack: [], substitutes: [] };
 }
 
-/** Begins a task. If the trial is off, that forgets all undone versions. */
+/** Begins a task. If the trial is off, that forgets all undone versions, and that the device connects late. */
 export function withNewTask(history: TrialHistory, attemptId: string, isOn: boolean): TrialHistory {
   if (isOn) return { ...history, task: newTask(attemptId, "on") };
   return defined({ ...EMPTY_HISTORY, judgedTask: history.judgedTask, task: newTask(attemptId, "off") });
@@ -63,6 +65,14 @@ export function withNewTask(history: TrialHistory, attemptId: string, isOn: bool
 
 export function withTaskChange(history: TrialHistory, change: Partial<TrialTask>): TrialHistory {
   return history.task === undefined ? history : { ...history, task: { ...history.task, ...change } };
+}
+
+export function withLateness(
+  history: TrialHistory,
+  change: (lateness: Lateness | undefined) => Lateness | undefined,
+): TrialHistory {
+  const lateness = change(history.lateness);
+  return lateness === history.lateness ? history : defined({ ...history, lateness });
 }
 
 /** Whether the guard has accepted the latest task's upgrade, and the history does not know that yet. */
@@ -75,7 +85,9 @@ export function hasJustPassed({ task }: TrialHistory, record: UpgradeRecord | nu
  * names an earlier one, because it has undone every task since the system was kept.
  */
 export function withVerdict(history: TrialHistory, record: UpgradeRecord | null): TrialHistory {
-  if (hasJustPassed(history, record)) return withVerdict(withTaskChange(history, { awaitsTrial: false }), record);
+  if (hasJustPassed(history, record)) {
+    return withVerdict(withTaskChange(withLateness(history, afterPass), { awaitsTrial: false }), record);
+  }
   const hasPassedCheck = history.task?.awaitsCheck && record?.verdict === "installed";
   if (hasPassedCheck) return withTaskChange(history, { awaitsCheck: false });
   if (record === null || isKept(record) || record.task === history.judgedTask) return history;
@@ -92,6 +104,7 @@ export function withVerdict(history: TrialHistory, record: UpgradeRecord | null)
     versions,
     cause,
     rejectionCause,
+    lateness: afterComparison(history.lateness, record),
     obstacle: obstacle ?? history.obstacle,
   });
 }
@@ -188,14 +201,15 @@ export function reportFor(setting: TrialSetting, history: TrialHistory): Upgrade
 }
 
 /** The report of a device whose trial is turned on. If any version is rejected, it names only the rejected ones. */
-export function reportOf({ cause, obstacle, rejectionCause, versions }: TrialHistory): UpgradeTrial {
+export function reportOf({ cause, lateness, obstacle, rejectionCause, versions }: TrialHistory): UpgradeTrial {
+  const report = defined({ obstacle, nextTrial: nextTrial(lateness) });
   const lacking = lackingVersions(versions);
-  if (lacking.length === 0) return defined({ obstacle });
+  if (lacking.length === 0) return report;
   const rejected = lacking.filter(isRejected);
   const undone = rejected.length > 0
     ? { verdict: "rejected", ...summaryOf(rejected, rejectionCause) } as const
     : { verdict: "undecided", ...summaryOf(lacking, cause) } as const;
-  return defined({ obstacle, undone });
+  return { ...report, undone };
 }
 
 function summaryOf(versions: readonly PackageVersion[], cause = UNKNOWN_CAUSE) {

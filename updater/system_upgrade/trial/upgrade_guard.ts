@@ -30,10 +30,23 @@ export interface UpgradeRecord {
   readonly cause: string;
   /** Whether a check failed, and the old system then passed. */
   readonly isSuspect: boolean;
+  /** Whether the trial lasts six times as long as usual. */
+  readonly isLong: boolean;
+  /** Set after a rollback whose old system has not passed its first boot, with the length of a usual trial. */
+  readonly late?: { readonly usualSeconds: number };
+  /** The boot in which the guard has last written the record. */
+  readonly bootId?: string;
   /** Why the guard could not keep the system, or could not return to it. */
   readonly obstacle?: Obstacle;
   /** The versions that were undone. Empty for any verdict but `undecided`. */
   readonly brought: readonly PackageVersion[];
+}
+
+/** When the agent has become ready in this boot. */
+export interface AgentStart {
+  readonly bootId: string;
+  /** Counted from the start of systemd. */
+  readonly readySeconds: number;
 }
 
 /** Whether the trial is turned on. With `default` it is on, although root has not asked for it. */
@@ -44,13 +57,15 @@ export interface UpgradeGuard {
   readSetting(): Promise<TrialSetting>;
   /** Reads the guard's record. Null if the guard has never run. */
   read(): Promise<UpgradeRecord | null>;
+  /** Undefined until the agent has become ready in this boot, and if systemd cannot tell. */
+  readAgentStart(signal: AbortSignal): Promise<AgentStart | undefined>;
   /**
    * Keeps the system, and overwrites the last verdict. A system that is kept already stays. The record then names this
    * task, and either says `installed` or has an obstacle.
    *
    * @returns what went wrong, if the guard itself has failed
    */
-  keep(attemptId: string, signal: AbortSignal): Promise<string | undefined>;
+  keep(attemptId: string, signal: AbortSignal, isLong?: boolean): Promise<string | undefined>;
   /** Notes what has changed since {@link keep}. Forgets the kept system if no package but the settings has changed. */
   finish(signal: AbortSignal): Promise<void>;
   /** Forgets the kept system. */
@@ -72,11 +87,15 @@ export function parseUpgradeRecord(text: string): UpgradeRecord {
   const cause = trialText(fields.get("cause") ?? "");
   const obstacle = fields.get("obstacle");
   const reason = TRIAL_OBSTACLES.find((known) => known === obstacle) ?? "GuardFailed";
+  const usualSeconds = /^\d{1,9}$/.exec(fields.get("usual_seconds") ?? "")?.[0];
   return defined({
     verdict: VERDICTS.find((verdict) => verdict === fields.get("verdict")) ?? "undecided",
     task: /^[\w-]{1,64}$/.exec(fields.get("task") ?? "")?.[0] ?? "unknown",
     cause,
     isSuspect: fields.get("is_suspect") === "yes",
+    isLong: fields.get("is_long") === "yes",
+    late: fields.get("is_late") === "yes" && usualSeconds ? { usualSeconds: Number(usualSeconds) } : undefined,
+    bootId: fields.get("boot"),
     obstacle: obstacle ? { reason, detail: cause } : undefined,
     brought: [],
   });
