@@ -26,7 +26,11 @@ export interface DeviceRequest extends CutRequest {
 export interface DeviceRequestTerms {
   /** As in `./dev NAME`. */
   readonly name: string;
-  readonly scenarios: readonly { readonly name: string; readonly title: string; readonly system?: LabSystem }[];
+  readonly scenarios: readonly {
+    readonly name: string;
+    readonly title: string;
+    readonly systems?: readonly LabSystem[];
+  }[];
   /** Systems of its devices. */
   readonly systems: readonly LabSystem[];
   /** Systems of a command line that names none. */
@@ -69,9 +73,9 @@ function read(
   if (oddScenario !== undefined) {
     throw new TypeError(`unknown scenario "${oddScenario}"; ./dev ${name} --list names them`);
   }
-  for (const { name, system } of scenarios) {
-    if (system === undefined || !positionals.includes(name) || values.system.includes(system)) continue;
-    throw new TypeError(`scenario "${name}" needs --system ${system}`);
+  for (const { name, systems: own } of scenarios) {
+    if (own === undefined || !positionals.includes(name) || own.some((one) => values.system.includes(one))) continue;
+    throw new TypeError(`scenario "${name}" needs --system ${own.join(" or ")}`);
   }
   return {
     systems: values.system.filter(isSystem),

@@ -38,7 +38,7 @@ Deno.test("parseDeviceArgs() explains invalid arguments", () => {
 });
 
 Deno.test("parseDeviceArgs() refuses a scenario that none of the chosen systems runs", () => {
-  const terms = { ...TERMS, scenarios: [{ name: "new-only", title: "", system: "debian-13" }] } as const;
+  const terms = { ...TERMS, scenarios: [{ name: "new-only", title: "", systems: ["debian-13"] }] } as const;
   assertEquals(
     parseDeviceArgs(["--system", "debian-12", "new-only"], terms),
     'scenario "new-only" needs --system debian-13',

@@ -17,7 +17,7 @@ export const CURRENT_SYSTEMS = ["debian-12", "debian-13"] as const;
 /** Systems that containers run: the oldest one has what the others no longer show, and testing has what comes next. */
 export const LAB_SYSTEMS = ["debian-11", ...CURRENT_SYSTEMS, "debian-testing"] as const;
 const ARM_SYSTEMS = ["debian-12-arm64", "raspberry-pi"] as const;
-const VM_ONLY_SYSTEMS = ["debian-12-grub", ...ARM_SYSTEMS] as const;
+const VM_ONLY_SYSTEMS = ["debian-12-grub", "debian-12-uefi", ...ARM_SYSTEMS] as const;
 /** Systems that virtual machines run: those of another architecture cost them no more than their own. */
 export const VM_SYSTEMS = [...CURRENT_SYSTEMS, ...VM_ONLY_SYSTEMS] as const;
 /** Every system, in the order in which people see them. */
@@ -31,6 +31,7 @@ const SUITES: Readonly<Record<LabSystem, string>> = {
   "debian-13": "trixie",
   "debian-testing": "testing",
   "debian-12-grub": "bookworm",
+  "debian-12-uefi": "bookworm",
   "debian-12-arm64": "bookworm",
   "raspberry-pi": "trixie",
 };

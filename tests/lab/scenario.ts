@@ -18,8 +18,8 @@ export interface Scenario {
   readonly name: string;
   readonly title: string;
   readonly options?: Omit<LabFleetOptions, "system">;
-  /** The only system that it runs on. Default all */
-  readonly system?: LabSystem;
+  /** The only systems that it runs on. Default all */
+  readonly systems?: readonly LabSystem[];
   /** Whether a short run has the time for it. Default no */
   readonly inShort?: boolean;
   /** Programs of this machine that it needs besides those of the lab. */
@@ -30,7 +30,7 @@ export interface Scenario {
 
 /** Whether a scenario runs on a system. */
 export function isMeantFor(scenario: Scenario, system: LabSystem): boolean {
-  return scenario.system === undefined || scenario.system === system;
+  return scenario.systems?.includes(system) ?? true;
 }
 
 /** Phases in which a transaction can be caught. */

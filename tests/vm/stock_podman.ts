@@ -45,7 +45,7 @@ async function assertLimited(device: Device): Promise<void> {
 export const STOCK_PODMAN: Scenario = {
   name: "stock-podman",
   title: "on Debian's own Podman, containers stop once for a reboot, come back, and are killed at their memory limit",
-  system: "debian-12",
+  systems: ["debian-12"],
   options: { setupOptions: "--podman" },
   async run(lab, note) {
     const { device, fleet, kind } = lab;

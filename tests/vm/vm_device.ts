@@ -11,7 +11,7 @@ import { waitUntil } from "../../testing/wait_until.ts";
 import { Device, type DeviceKind, type DeviceRun, type LabDeviceOptions } from "../lab/device.ts";
 import { type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
-import { machineCommand, type VmBoot } from "./vm_hardware.ts";
+import { machineCommand, UEFI_FIRMWARE, type VmBoot } from "./vm_hardware.ts";
 import { GUEST_PORTS, SHARED_FOLDER, vmImage } from "./vm_image.ts";
 import { bridgeSocket, runScript, sendFiles } from "./vm_wires.ts";
 
@@ -77,6 +77,7 @@ export class VmDevice extends Device {
 
   /** Chooses what to boot, each time the machine is switched on. */
   protected load(): Promise<VmBoot> {
+    if (this.system === "debian-12-uefi") return Promise.resolve({ firmware: UEFI_FIRMWARE });
     return Promise.resolve(this.system === "debian-12-grub" ? {} : { kernel: vmImage(this.system).kernel });
   }
 

@@ -12,6 +12,8 @@ import type { Architecture } from "../../contracts/core/formats.ts";
 export interface VmBoot {
   /** Default: the firmware starts the boot loader on the disk. */
   readonly kernel?: string;
+  /** The firmware that does so. Default: a BIOS. */
+  readonly firmware?: string;
   readonly initrd?: string;
   /** Default: the whole disk is the root. */
   readonly commandLine?: string;
@@ -51,6 +53,9 @@ const BOARDS: Readonly<Record<Architecture, Board>> = {
   aarch64: { program: "qemu-system-aarch64", words: ["-machine", "virt"], cpu: "cortex-a76", console: "ttyAMA0" },
 };
 
+/** The UEFI firmware of Debian's package `ovmf`. */
+export const UEFI_FIRMWARE = "/usr/share/ovmf/OVMF.fd";
+
 const MEMORY_MIB = 1024;
 /** One is faster where other work competes: two wait for one another. */
 const PROCESSORS = Deno.env.get("HARMONY_VM_PROCESSORS") ?? "2";
@@ -69,9 +74,12 @@ export function kernelOptions(arch: Architecture): string {
     "systemd.default_device_timeout_sec=1800";
 }
 
-function bootWords({ arch, kernel, initrd, commandLine = "root=/dev/nvme0n1 rw" }: VmParts): string[] {
-  // The BIOS gets no menu and no unused controller to wait for.
-  if (kernel === undefined) return ["-boot", "menu=off", "-machine", "sata=off,smm=off,i8042=off"];
+function bootWords({ arch, firmware, kernel, initrd, commandLine = "root=/dev/nvme0n1 rw" }: VmParts): string[] {
+  if (kernel === undefined) {
+    // The firmware gets no menu and no unused controller to wait for.
+    const words = ["-boot", "menu=off", "-machine", "sata=off,smm=off,i8042=off"];
+    return firmware === undefined ? words : [...words, "-bios", firmware];
+  }
   const { kernelFirmware } = BOARDS[arch];
   return [
     ...(kernelFirmware === undefined ? [] : ["-bios", kernelFirmware]),

@@ -17,9 +17,10 @@ Deno.test("machineCommand() runs the architecture's emulator with its board, con
   }
 });
 
-Deno.test("machineCommand() leaves the boot to the BIOS if it is given no kernel", () => {
+Deno.test("machineCommand() leaves the boot to the firmware if it is given no kernel", () => {
   const parts = { arch: "x86_64", disk: "/disk.img", ports: [] } as const;
   const direct = ["-bios", "-kernel", "-append"];
   assertEquals(machineCommand(parts).filter((word) => direct.includes(word)), []);
+  assertEquals(machineCommand({ ...parts, firmware: "/OVMF.fd" }).slice(-2), ["-bios", "/OVMF.fd"]);
   assertEquals(machineCommand({ ...parts, kernel: "/vmlinuz" }).filter((word) => direct.includes(word)), direct);
 });

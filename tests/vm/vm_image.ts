@@ -10,7 +10,7 @@ import { moveIntoCache } from "../../testing/builds/move_into_cache.ts";
 import { runProgram } from "../../testing/run_program.ts";
 import { BASE_PACKAGES, bootstrap, type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { labCache, makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
-import { GRUB_RECIPE, writeGrubDisk } from "./grub/disk.ts";
+import { grubRecipe, isGrubSystem, writeGrubDisk } from "./grub/disk.ts";
 import { CARD_RECIPE, writeCard } from "./raspberry_pi/card.ts";
 
 /** Ports on which a device lets this machine in. */
@@ -90,6 +90,9 @@ interface Recipe {
   readonly hooks?: readonly string[];
 }
 
+/** For a disk with several partitions: systemd mounts one only after udev has announced it. */
+const MASKED_BUT_UDEV = MASKED.filter((unit) => !unit.includes("udev"));
+
 /** Adds Debian 12's rootless Podman, with the configuration that its packages bring. */
 function withPodman({ packages, files, masked }: Recipe): Recipe {
   const podman = ["podman", "crun", "uidmap", "catatonit", "slirp4netns", "netavark", "aardvark-dns", "iptables"];
@@ -109,12 +112,13 @@ function withPodman({ packages, files, masked }: Recipe): Recipe {
 }
 
 function recipeOf(system: LabSystem): Recipe {
-  if (system === "debian-12-grub") {
+  if (isGrubSystem(system)) {
+    const recipe = grubRecipe(system);
     return {
-      ...GRUB_RECIPE,
-      packages: [...PACKAGES, ...GRUB_RECIPE.packages],
-      files: { ...FILES, ...GRUB_RECIPE.files },
-      masked: MASKED,
+      ...recipe,
+      packages: [...PACKAGES, ...recipe.packages],
+      files: { ...FILES, ...recipe.files },
+      masked: system === "debian-12-uefi" ? MASKED_BUT_UDEV : MASKED,
     };
   }
   if (system !== "raspberry-pi") {
@@ -126,8 +130,7 @@ function recipeOf(system: LabSystem): Recipe {
     ...CARD_RECIPE,
     packages: [...PACKAGES, ...CARD_RECIPE.packages],
     files: { ...FILES, ...CARD_RECIPE.files },
-    // Only udev finds a partition by its PARTUUID.
-    masked: MASKED.filter((unit) => !unit.includes("udev")),
+    masked: MASKED_BUT_UDEV,
   };
 }
 
@@ -175,7 +178,7 @@ export async function ensureVmImage(system: LabSystem, say: (line: string) => vo
     await made.truncate(DISK_BYTES);
     made.close();
     if (system === "raspberry-pi") await writeCard(`${work}/root`, `${work}/made`);
-    else if (system === "debian-12-grub") await writeGrubDisk(`${work}/root`, `${work}/made`);
+    else if (isGrubSystem(system)) await writeGrubDisk(system, `${work}/root`, `${work}/made`);
     else {
       await takeKernel(`${work}/root/boot`, `${work}/made/vmlinuz`);
       await runProgram("mkfs.ext4", ["-q", "-d", `${work}/root`, `${work}/made/disk.img`]);

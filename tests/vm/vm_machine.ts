@@ -3,11 +3,12 @@
  *
  * @module
  */
+import { existsSync } from "node:fs";
 import { type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { hasTool, NOT_ASKED_FOR } from "../lab/lab_machine.ts";
-import { GRUB_TOOLS } from "./grub/disk.ts";
+import { GRUB_TOOLS, isGrubSystem, UEFI_TOOLS } from "./grub/disk.ts";
 import { CARD_TOOLS } from "./raspberry_pi/card.ts";
-import { emulatorOf } from "./vm_hardware.ts";
+import { emulatorOf, UEFI_FIRMWARE } from "./vm_hardware.ts";
 import { hasVmImage } from "./vm_image.ts";
 
 const TOOLS = ["mmdebstrap", "mkfs.ext4", "setpriv", "tar"] as const;
@@ -25,13 +26,16 @@ export function vmMachineProblem(systems: readonly LabSystem[]): string | undefi
   if (Deno.uid() !== 0) return "needs root";
   const emulators = systems.map((system) => emulatorOf(systemArchitecture(system)));
   const cardTools = systems.includes("raspberry-pi") ? CARD_TOOLS : [];
-  const grubTools = systems.includes("debian-12-grub") ? GRUB_TOOLS : [];
-  const missing = [...new Set([...emulators, ...TOOLS, ...cardTools, ...grubTools])].filter((tool) => !hasTool(tool));
+  const grubTools = systems.some(isGrubSystem) ? GRUB_TOOLS : [];
+  const needsUefi = systems.includes("debian-12-uefi");
+  const tools = new Set([...emulators, ...TOOLS, ...cardTools, ...grubTools, ...(needsUefi ? UEFI_TOOLS : [])]);
+  const missing = [...tools].filter((tool) => !hasTool(tool));
   if (missing.length > 0) {
     return `needs ${
       missing.join(", ")
     } (apt install qemu-system-x86 qemu-system-arm mmdebstrap mtools dosfstools fdisk)`;
   }
+  if (needsUefi && !existsSync(UEFI_FIRMWARE)) return `needs ${UEFI_FIRMWARE} (apt install ovmf)`;
   const withoutDisk = systems.find((system) => !hasVmImage(system) && !canInstall(system));
   if (withoutDisk === undefined) return undefined;
   return `cannot run programs of ${withoutDisk}, which making its disk takes ` +

@@ -79,7 +79,7 @@ export const VM_SCENARIOS: readonly Scenario[] = [
   KERNEL_LOG,
   KERNEL_TRIAL,
   ...POWER_CUTS,
-  ...PI_SCENARIOS.map((scenario): Scenario => ({ ...scenario, system: "raspberry-pi" })),
+  ...PI_SCENARIOS.map((scenario): Scenario => ({ ...scenario, systems: ["raspberry-pi"] })),
 ].map(onMachines);
 
 export function scenariosOf(system: LabSystem): Scenario[] {

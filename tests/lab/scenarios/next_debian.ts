@@ -152,7 +152,7 @@ export const NEXT_DEBIAN: Scenario = {
   name: "debian-12-to-13",
   title:
     "without a login, a shipped device gets a low port and exec, and moves to Debian 13 with the real stack's data",
-  system: "debian-12",
+  systems: ["debian-12"],
   options: { commit: PREVIOUS_RELEASE, setupOptions: "--podman", startTimeoutSec: 90 },
   tools: [...REPOSITORY_TOOLS, ...STACK_TOOLS, "apt-get", "apt-ftparchive", "git"],
   run: (lab) =>

@@ -1,35 +1,33 @@
 /**
- * The trial of a kernel that boots, but has no network and cannot reboot. The machine's shell needs the network too, so
- * only the console shows what happens in that boot.
+ * The trial of a kernel that boots, but has no network and cannot reboot.
  *
  * @module
  */
 import { assertEquals, assertInstanceOf, assertMatch, assertStringIncludes } from "@std/assert";
 import { runProgram } from "../../../testing/run_program.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import { type LabPackage, REPOSITORY_TOOLS } from "../../lab/apt_repository.ts";
+import type { LabSystem } from "../../lab/lab_image.ts";
 import { assertSound, type Scenario } from "../../lab/scenario.ts";
 import { AptLab } from "../../lab/system_upgrade_lab.ts";
+import { bootUntilDown, configureGuard } from "../trial_boot.ts";
 import { VmDevice } from "../vm_device.ts";
 import { vmImage } from "../vm_image.ts";
 import { DRIVERLESS_KERNEL_FILE } from "./disk.ts";
 
-const SYSTEM = "debian-12-grub";
 /** Also the guard's wait before a forced reset, in which an emulated machine must reach the last step of its shutdown. */
 const TRIAL_SECONDS = 180;
-const TRIAL_BOOT_TIMEOUT_MS = 30 * 60_000;
-const GUARD_DROP_INS = "/etc/systemd/system/fleet-upgrade-trial.service.d";
 const SHUTDOWN_HOOKS = "/usr/lib/systemd/system-shutdown";
 const HANG_LINE = "lab: the reboot hangs in";
-const DESCRIBE_SYSTEM =
-  "uname -r; dpkg-query --show; readlink /vmlinuz; ls /boot /usr/lib/modules; cat /boot/grub/grub.cfg";
+const DESCRIBE_SYSTEM = `uname -r; dpkg-query --show; readlink /vmlinuz; ls /usr/lib/modules; cat /boot/grub/grub.cfg
+find /boot -name NvVars -o -type f -exec cksum {} + | sort -k 3`;
+const DESCRIBE_BOOT = "ls /sys/firmware | grep -x efi; findmnt -rno TARGET,FSTYPE | grep ^/boot || true";
 
 function metapackage(version: string, kernelName: string): LabPackage {
   return { name: "linux-image-cloud-amd64", version, depends: kernelName };
 }
 
-async function driverlessKernel(): Promise<LabPackage> {
-  const basedOn = `${vmImage(SYSTEM).folder}/${DRIVERLESS_KERNEL_FILE}`;
+async function driverlessKernel(system: LabSystem): Promise<LabPackage> {
+  const basedOn = `${vmImage(system).folder}/${DRIVERLESS_KERNEL_FILE}`;
   const field = async (name: string) => (await runProgram("dpkg-deb", ["--field", basedOn, name])).trim();
   return { name: await field("Package"), version: await field("Version"), basedOn };
 }
@@ -40,13 +38,6 @@ async function subscribe({ lab, repository }: AptLab): Promise<void> {
   const source = `Types: deb\nURIs: ${url}\nSuites: stable\nComponents: main\nSigned-By: ${repository.keyPath}\n`;
   await lab.device.write("/etc/apt/sources.list.d/harmony-fleet.sources", source);
   await lab.device.sh("rm /etc/apt/sources.list");
-}
-
-/** Shortens the trial, and copies the guard's log to the console. */
-async function configureGuard(device: VmDevice): Promise<void> {
-  const dropIn = `[Service]\nEnvironment=TRIAL_SECONDS=${TRIAL_SECONDS}\nStandardOutput=journal+console\n`;
-  await device.sh(`mkdir -p ${GUARD_DROP_INS}`);
-  await device.write(`${GUARD_DROP_INS}/lab.conf`, dropIn);
 }
 
 /** Blocks the last step of a reboot under every other kernel, as a deadlocked driver would. */
@@ -61,36 +52,25 @@ kill -STOP $PPID
   await device.write(`${SHUTDOWN_HOOKS}/lab-hang`, hook, "0755");
 }
 
-/** Switches the machine on, waits until it goes down by itself, and returns what its console showed meanwhile. */
-async function bootUntilDown(device: VmDevice): Promise<string> {
-  const earlier = await device.readConsole();
-  const shown = async () => (await device.readConsole()).slice(earlier.length);
-  await device.switchOn();
-  try {
-    await waitUntil("the machine to go down", () => !device.isOn, TRIAL_BOOT_TIMEOUT_MS);
-  } catch (cause) {
-    throw new Error(`The machine stayed on; its console:\n${await shown()}`, { cause });
-  }
-  return await shown();
-}
-
 export const KERNEL_TRIAL: Scenario = {
   name: "kernel-trial",
   title: "a kernel without its network driver is undone, with a forced reset, and GRUB boots the old kernel again",
-  system: SYSTEM,
+  systems: ["debian-12-grub", "debian-12-uefi"],
   tools: REPOSITORY_TOOLS,
   options: { setupOptions: "--upgrade-trial" },
   async run(lab) {
     const { device } = lab;
     assertInstanceOf(device, VmDevice);
+    const expectedBoot = device.system === "debian-12-uefi" ? "efi\n/boot ext4\n/boot/efi vfat" : "";
+    assertEquals(await device.sh(DESCRIBE_BOOT), expectedBoot);
     const oldRelease = await device.sh("uname -r");
     await using apt = await AptLab.start(lab, metapackage("1", `linux-image-${oldRelease}`));
     await subscribe(apt);
-    await configureGuard(device);
+    await configureGuard(device, TRIAL_SECONDS);
     await allowRebootsOnlyIn(device, oldRelease);
     const oldSystem = await device.sh(DESCRIBE_SYSTEM);
 
-    const kernel = await driverlessKernel();
+    const kernel = await driverlessKernel(device.system);
     await apt.repository.add(kernel, metapackage("2", kernel.name));
     const task = await apt.request();
     await apt.goesDown(task);
