@@ -5,6 +5,7 @@
  * @module
  */
 import { waitUntil } from "../../testing/wait_until.ts";
+import { shortTrial } from "../lab/trials/guard.ts";
 import type { VmDevice } from "./vm_device.ts";
 
 const TRIAL_BOOT_TIMEOUT_MS = 30 * 60_000;
@@ -12,7 +13,7 @@ const GUARD_DROP_INS = "/etc/systemd/system/fleet-upgrade-trial.service.d";
 
 /** Shortens the trial, and copies the guard's log to the console. */
 export async function configureGuard(device: VmDevice, trialSeconds: number): Promise<void> {
-  const dropIn = `[Service]\nEnvironment=TRIAL_SECONDS=${trialSeconds}\nStandardOutput=journal+console\n`;
+  const dropIn = `${shortTrial(trialSeconds)}StandardOutput=journal+console\n`;
   await device.sh(`mkdir -p ${GUARD_DROP_INS}`);
   await device.write(`${GUARD_DROP_INS}/lab.conf`, dropIn);
 }
