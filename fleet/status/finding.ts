@@ -167,8 +167,9 @@ export function failureLines(tally: Tally | undefined, fallback: string | undefi
   if (!tally?.failed.size) return fallback === undefined ? [] : [fallback];
   const lines = tally.reasons().slice(0, REASONS_SHOWN_MAX).map((failure) => {
     const { deviceId, devices, reason } = failure;
-    // A failed pull names its cause last, after a long image name, so the shortened error would lack that cause.
-    const error = reason === "ImageUnavailable" ? tally.exampleOf(failure)?.error : failure.error;
+    // These errors have their cause or cure after a long name or URL, so the shortened error would lack it.
+    const needsWholeError = reason === "ImageUnavailable" || reason === "SettingsNotInstalled";
+    const error = needsWholeError ? tally.exampleOf(failure)?.error : failure.error;
     const where = devices === 1 ? deviceId : `${devices} devices, such as ${deviceId}`;
     // A task run's error message already starts with the reason. Strip that, so that the reason is not printed twice.
     const cause = error?.startsWith(`${reason}: `) ? error.slice(reason.length + 2) : error;

@@ -47,6 +47,8 @@ export interface UpgradeScope {
    * cannot see the skipped source's packages.
    */
   readonly isPartial?: boolean;
+  /** The skipped sources, as the ledger lists them. A list that is too long ends with `…`. */
+  readonly skippedSources?: string;
   /** The upgrade attempt's id. If the attempt has taken a snapshot, the patches use the apt sources in that. */
   readonly attemptId?: string;
   /**
@@ -138,7 +140,7 @@ export interface PackageManager {
   upgrade(change: PackageChange, signal: AbortSignal): Promise<StepResult>;
   /**
    * Says why the latest settings in the fleet's repository are not installed. Undefined if they are, if there are none,
-   * or if root holds the package. A device that has settings, and has skipped that repository, may lack the latest.
+   * or if root holds the package. A device that has skipped that repository may lack them, even the first.
    */
   missingSettings?(signal: AbortSignal, scope?: UpgradeScope): Promise<string | undefined>;
   /** Removes old kernels that the package manager marks as unused. Best effort; outlives the updater. */

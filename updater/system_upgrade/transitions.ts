@@ -162,7 +162,7 @@ const AT_REST: State = {};
 function stateOf(
   { attempt: { attemptId }, phase, step, mayRemove, skippedSources, settingsRun }: LedgerRun,
 ): { rows: State; effect?: SystemEffect } {
-  const scope = skippedSources === undefined ? { attemptId } : { attemptId, isPartial: true };
+  const scope = skippedSources === undefined ? { attemptId } : { attemptId, isPartial: true, skippedSources };
   const settings = settingsRun?.hasEnded === false ? { settingsVersion: settingsRun.version } : undefined;
   switch (step === "none" ? phase : step) {
     case "accepted":

@@ -1,5 +1,6 @@
 /** What the real apt plans for a subscribed device. apt works in a temporary folder, and only simulates. */
 import { assert, assertEquals, assertMatch } from "@std/assert";
+import { createHash } from "node:crypto";
 import { defined } from "../../../contracts/core/defined.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
@@ -11,6 +12,9 @@ import { packageManagerIn, runIn, testWithApt } from "./temporary_apt.ts";
 const RUNTIME = "harmony-fleet-runtime";
 const UPDATER = "harmony-fleet-updater";
 const NAMES = [RUNTIME, UPDATER];
+const EMPTY_RELEASE = `Date: Thu, 01 Jan 2026 00:00:00 UTC\nSHA256:\n ${
+  createHash("sha256").digest("hex")
+} 0 Packages\n`;
 const NEVER = new AbortController().signal;
 
 function stanza(name: string, version: string, architecture: string): string {
@@ -150,6 +154,14 @@ async function writeSettings(folder: string, versions: SettingsVersions): Promis
   for (const [name, text] of Object.entries(files)) await Deno.writeTextFile(`${folder}/${name}`, text);
 }
 
+/** Refreshes the index, which must skip one source, and returns the scope of the task's later steps. */
+async function refreshWithoutOne(apt: AptPackageManager): Promise<UpgradeScope> {
+  const refreshed = await apt.refresh(NEVER);
+  const skipped = refreshed.ok && refreshed.value.skippedSources || [];
+  assertEquals(skipped.length, 1, JSON.stringify(refreshed));
+  return { isPartial: true, skippedSources: skipped.join() };
+}
+
 /** The versions that a run of apt would install. Null if apt refuses the run. */
 async function plannedVersions(apt: AptPackageManager, scope: UpgradeScope) {
   const result = await apt.simulate(NEVER, scope);
@@ -225,28 +237,30 @@ testWithApt(
       await askApt((folder) => writeSettings(folder, versions), async (apt, folder) => {
         assertEquals(await apt.settings.mayOffer("7", NEVER, {}), expected, fleet);
         await Deno.remove(`${folder}/fleet`, { recursive: true });
-        await apt.refresh(NEVER);
-        assert(await apt.settings.mayOffer("7", NEVER, { isPartial: true }), fleet);
+        assert(await apt.settings.mayOffer("7", NEVER, await refreshWithoutOne(apt)), fleet);
       });
     }
   },
 );
 
-testWithApt("a device that has settings may lack the latest if it skips the fleet's repository", async () => {
-  const outdated = "settings 1 may be outdated: apt skipped the fleet's repository";
-  const cases: [SettingsVersions, string, string | undefined][] = [
-    [{ installed: "1", fleet: "2", other: "1" }, "fleet", outdated],
-    [{ installed: "1", fleet: "2", other: "1", selection: "hold" }, "fleet", undefined],
-    [{ fleet: "2", other: "1" }, "fleet", undefined],
-    [{ installed: "1", fleet: "1", other: "1" }, "repository", undefined],
+testWithApt("a device that skips the fleet's repository may lack the latest settings, or the first", async () => {
+  const skipped = /^apt skipped the fleet's repository copy:\S+\/fleet \.\/; .* install.sh --apt-repository none$/;
+  const cases: [SettingsVersions, string, RegExp][] = [
+    [{ installed: "1", fleet: "2", other: "1" }, "fleet", skipped],
+    [{ installed: "1", fleet: "2", other: "1", selection: "hold" }, "fleet", /^none$/],
+    [{ fleet: "2", other: "1" }, "fleet", skipped],
+    [{ other: "1" }, "fleet", skipped],
+    [{ installed: "1", fleet: "1", other: "1" }, "repository", /^none$/],
+    [{ other: "1" }, "repository", /^none$/],
   ];
   for (const [versions, gone, expected] of cases) {
     const missing = await askApt((folder) => writeSettings(folder, versions), async (apt, folder) => {
+      // With a Release file that lists an empty index, apt does not fetch that index.
+      if (versions.fleet === undefined) await Deno.writeTextFile(`${folder}/fleet/Release`, EMPTY_RELEASE);
+      assert((await apt.refresh(NEVER)).ok);
       await Deno.remove(`${folder}/${gone}`, { recursive: true });
-      const refreshed = await apt.refresh(NEVER);
-      assertEquals(refreshed.ok && refreshed.value.skippedSources?.length, 1, JSON.stringify(refreshed));
-      return await apt.missingSettings(NEVER, { isPartial: true });
+      return await apt.missingSettings(NEVER, await refreshWithoutOne(apt));
     });
-    assertEquals(missing, expected, JSON.stringify(versions));
+    assertMatch(missing ?? "none", expected, JSON.stringify(versions));
   }
 });

@@ -179,6 +179,15 @@ export function fleetIndexCommand(options: readonly string[]): CommandWords {
   return ["apt-get", "indextargets", "--format=$(FILENAME)", "Identifier: Packages", ...options];
 }
 
+/**
+ * Prints the name of the fleet's repository, as {@link indexFilesCommand} does. Needs no lock.
+ *
+ * @param options The result of {@link onlySource} for that repository
+ */
+export function fleetNameCommand(options: readonly string[]): CommandWords {
+  return ["apt-get", "indextargets", "--no-release-info", "--format=$(SITE) $(RELEASE)", ...options];
+}
+
 /** Prints the package's name if root has put the package on hold. Needs no lock. */
 export function showHoldCommand(name: string): CommandWords {
   return ["apt-mark", "showhold", name];

@@ -17,6 +17,7 @@ import {
   dependencyCheckCommand,
   FLEET_SOURCE,
   fleetIndexCommand,
+  fleetNameCommand,
   onlySource,
   type PackageSelection,
   policyCommand,
@@ -136,7 +137,7 @@ export class FleetPackages {
     const options = [...sources.ofSettings, ...WITHOUT_PINS, ...WITHOUT_INSTALLED];
     const { policy, error } = await this.#askAboutSettings(options, signal);
     if (policy !== undefined) return policy.candidate === version;
-    return error !== undefined || await this.#hasSkippedRepository(sources, signal, scope);
+    return error !== undefined || await this.#skippedRepository(sources, signal, scope) !== undefined;
   }
 
   /** See `PackageManager.missingSettings`. */
@@ -150,12 +151,12 @@ export class FleetPackages {
   async #findSettingsProblem(sources: Sources, signal: AbortSignal, scope: UpgradeScope): Promise<string | undefined> {
     const { policy, error } = await this.#askAboutSettings([...sources.ofSettings, ...WITHOUT_PINS], signal);
     if (error !== undefined) return bounded(`apt could not look up the latest settings: ${error}`);
-    if (policy === undefined) return undefined;
-    if (policy.candidate === policy.installed) {
-      const mayBeOutdated = await this.#hasSkippedRepository(sources, signal, scope);
-      return mayBeOutdated
-        ? `settings ${policy.installed} may be outdated: apt skipped the fleet's repository`
-        : undefined;
+    if (policy === undefined || policy.candidate === policy.installed) {
+      const skipped = await this.#skippedRepository(sources, signal, scope);
+      return skipped && bounded(
+        `apt skipped the fleet's repository ${skipped}; ` +
+          "repair it, or unsubscribe the device with install.sh --apt-repository none",
+      );
     }
     const selection = { ...await this.#selectSettings(policy.candidate, false, signal), options: sources.all };
     const run = await this.#options.command(simulateCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
@@ -202,10 +203,16 @@ export class FleetPackages {
     return { error: parseRefusal(wholeOutput(run)) || `${run.command} ${run.timedOut ? "timed out" : "failed"}` };
   }
 
-  async #hasSkippedRepository(sources: Sources, signal: AbortSignal, { isPartial }: UpgradeScope): Promise<boolean> {
-    if (!isPartial || !sources.isSubscribed) return false;
-    const run = await this.#options.command(fleetIndexCommand(sources.ofSettings), APT_LOOK_TIMEOUT_MS, signal);
-    return run.succeeded && run.stdout.trim() === "";
+  /** Returns the name of the fleet's repository if the task has skipped that repository. */
+  async #skippedRepository(sources: Sources, signal: AbortSignal, scope: UpgradeScope): Promise<string | undefined> {
+    const { skippedSources } = scope;
+    if (skippedSources === undefined || !sources.isSubscribed) return undefined;
+    const ask = (words: CommandWords) => this.#options.command(words, APT_LOOK_TIMEOUT_MS, signal);
+    const lists = await ask(fleetIndexCommand(sources.ofSettings));
+    if (!lists.succeeded || lists.stdout.trim() !== "") return undefined;
+    // apt keeps no package list of an empty repository either, so the name must be among the skipped ones.
+    const names = (await ask(fleetNameCommand(sources.ofSettings))).stdout.split("\n").map((line) => line.trim());
+    return names.find((name) => name !== "" && (skippedSources.includes(`${name} (`) || skippedSources.endsWith("…")));
   }
 
   /** apt fails a whole run if it is asked for a held package. */
