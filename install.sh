@@ -38,9 +38,11 @@ fi
 . "$checkout/deploy/installer/podman.sh"
 . "$checkout/deploy/installer/grants.sh"
 . "$checkout/deploy/installer/support.sh"
+. "$checkout/deploy/installer/grant_owners.sh"
 . "$checkout/deploy/installer/upgrade_trial.sh"
 . "$checkout/deploy/installer/proxy.sh"
 . "$checkout/deploy/installer/apt_repository.sh"
+. "$checkout/deploy/installer/apt_login.sh"
 . "$checkout/deploy/installer/services.sh"
 . "$checkout/deploy/installer/ready.sh"
 . "$checkout/deploy/installer/uninstall.sh"
@@ -54,6 +56,7 @@ install() {
   check_unattended_upgrades
   [ "$configured" = no ] || plan_configuration
   check_apt_repository
+  check_apt_login
   complete_proxy
   fetch_through_proxy
   open_release
@@ -87,7 +90,9 @@ install() {
   put_programs
   put_configuration
   put_proxy
+  put_apt_login
   put_apt_repository
+  remove_unused_apt_login
   put_units
   [ "$live" = yes ] || put_image_files
   reload_podman
@@ -95,6 +100,7 @@ install() {
   put_devices
   put_lowest_port
   put_support
+  claim_grants
   put_upgrade_trial
   put_updater
   put_agent

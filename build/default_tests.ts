@@ -72,6 +72,7 @@ export const OMISSIONS: readonly Omission[] = [
     what: "the settings package and the fleet's packages under the real dpkg and apt",
     suite: "integration",
     paths: [
+      "tests/integration/apt/closed_repository_test.ts",
       "tests/integration/apt/settings_package_test.ts",
       "tests/integration/updater/fleet_packages_test.ts",
       "tests/integration/updater/holding_back_test.ts",

@@ -6,12 +6,13 @@ umask 022
 export LC_ALL=C
 
 NAME=harmony-fleet-settings
-USAGE='usage: build-settings.sh SETTINGS-FOLDER REPOSITORY-FOLDER'
+USAGE='usage: build-settings.sh [--has-login] SETTINGS-FOLDER REPOSITORY-FOLDER'
 # Podman 5 needs these packages, but Debian only recommends them. The alternative spares older systems, which lack passt.
 DEBIAN_13_DEPENDS='passt | base-files (<< 12.4), nftables'
 CERTIFICATES=usr/local/share/ca-certificates
 SUPPORT_FILE=etc/harmony-fleet/support.json
 SUPPORT_PORTS_MAX=32
+INSTALLER_FILES='etc/apt/auth.conf.d/harmony-fleet-subscription.conf etc/harmony-fleet/grant-owners'
 CONTROL_FIELDS='Package|Architecture|Version|Maintainer|Description|(Pre-)?Depends|Recommends|Suggests|Enhances|Breaks|Conflicts'
 CONTROL_FIELDS="$CONTROL_FIELDS|Replaces|Provides|Section|Priority|Essential|Protected|Homepage|Bugs|Origin|Source|Multi-Arch"
 CONTROL_FIELDS="$CONTROL_FIELDS|Installed-Size|Built-Using|Tag|X[A-Z]*-.*"
@@ -42,9 +43,10 @@ check_folder() {
   [ -f "$folder/control" ] || die "cannot read $folder/control; start from a copy of examples/settings"
   for path in "$folder"/*; do
     case ${path##*/} in
-      control | grants | debian-13-devices | files) [ -r "$path" ] || die "cannot read $path" ;;
+      control | grants | debian-13-devices | public-files | files) [ -r "$path" ] || die "cannot read $path" ;;
       *.md) ;;
-      *) is_backup "$path" || die "cannot use $path: the folder may hold only control, grants, debian-13-devices, files and *.md" ;;
+      *) is_backup "$path" ||
+        die "cannot use $path: the folder may hold only control, grants, debian-13-devices, public-files, files and *.md" ;;
     esac
   done
 }
@@ -56,8 +58,13 @@ copy_files() {
   for name in "$NAME" harmony-fleet-upgrade; do
     [ ! -e "$folder/files/etc/$name" ] || die "cannot use $folder/files/etc/$name: devices keep their saved files there"
   done
+  for name in $INSTALLER_FILES; do
+    { [ ! -e "$folder/files/$name" ] && [ ! -L "$folder/files/$name" ]; } ||
+      die "cannot use $folder/files/$name: settings may not replace this file, which install.sh writes"
+  done
   cp -RP -- "$folder/files/." "$tree"
   drop_backups
+  check_secrets
   make_links
   set_modes
   check_certificates
@@ -78,6 +85,18 @@ drop_backups() {
     case $name in *.bak | *.save) warn "warning: $folder/files/$name is left out, because it looks like a backup" ;; esac
     rm -f -- "$tree/$name"
   done
+}
+
+# Whoever reaches a repository without a login can read every file of the package.
+check_secrets() {
+  [ "$has_login" = no ] || return 0
+  lines_of public-files | sed -E 's,^[[:blank:]]*(\./)?(files)?/?,,; s/[[:blank:]]+$//' >"$work/public-files"
+  secrets=$(find "$tree" -type f -printf '%P\n' | grep -Fvx -f "$work/public-files" | sort | while IFS= read -r name; do
+    ! holds_secret "$tree" "$name" || printf '%s, ' "$folder/files/$name"
+  done)
+  [ -z "$secrets" ] || die "cannot publish ${secrets%, }: anyone who reaches the repository could read the password or private key;" \
+    "pass --has-login if the repository has a login, or list a file that may be public in $folder/public-files;" \
+    'removing a profile or key that you have already shipped deletes it on the devices; see docs/guides/settings.md'
 }
 
 # Prints the mode without which a file's program ignores the file, if there is such a mode.
@@ -223,12 +242,14 @@ check_sudoers() {
 # install.sh refuses to run during a system upgrade, so the package carries the installer's functions.
 add_library() {
   mkdir -p "$tree/DEBIAN" "$library"
-  for part in constants output command_line json changes upgrades_in_progress services grants support upgrade_trial; do
+  for part in constants output command_line json changes upgrades_in_progress services grants support grant_owners upgrade_trial; do
     cat -- "$here/../installer/$part.sh"
   done >"$library/installer.sh"
   cat -- "$here/settings/configure.sh" >"$library/configure.sh"
   cat -- "$here/settings/debian_13.sh" >"$library/debian_13.sh"
   echo 'Tells the next version that this one has saved the originals of its files.' >"$library/saves-originals"
+  echo 'Tells the next version that this one has recorded its grants.' >"$library/records-grants"
+  [ ! -f "$tree/$SUPPORT_FILE" ] || echo 'Tells configure.sh that this version has its own support.json.' >"$library/ships-support"
 }
 
 # Every maintainer script is the whole guard, because dpkg runs some of them while the package's files are missing.
@@ -315,12 +336,19 @@ pack() {
 }
 
 case ${1:-} in -h | --help) echo "$USAGE" && exit 0 ;; esac
+has_login=no
+for argument; do
+  shift
+  case $argument in --has-login) has_login=yes ;; -*) die "$USAGE" ;; *) set -- "$@" "$argument" ;; esac
+done
 [ $# = 2 ] || die "$USAGE"
 command -v dpkg-deb >/dev/null || die 'dpkg-deb is missing; install the package dpkg'
 folder=${1%/} repository=${2%/}
 here=$(dirname -- "$(readlink -f -- "$0")")
 # shellcheck source=deploy/installer/json.sh
 . "$here/../installer/json.sh"
+# shellcheck source=deploy/apt/settings/secrets.sh
+. "$here/settings/secrets.sh"
 work=$(mktemp -d)
 trap 'rm -rf -- "$work"' EXIT
 tree=$work/tree

@@ -7,7 +7,7 @@ parse() {
   podman='' logs='' reset='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
   oidc_key='' oidc_issuer='' oidc_scopes='' join_file='' join_ca=''
   allowed_devices='' keep_devices=yes lowest_port='' allow_exec='' allowed_ports='' keep_ports=yes
-  proxy='' proxy_exceptions='' apt_repository='' apt_key='' upgrade_trial=''
+  proxy='' proxy_exceptions='' apt_repository='' apt_key='' apt_login_file='' upgrade_trial=''
   control=no nats_binary='' init_options='' backup_dir='' restore_from='' join_group='' join_uses=''
   while [ $# -gt 0 ]; do
     case $1 in
@@ -43,7 +43,7 @@ parse() {
         --admin | --viewer | --listen | --port | --tls-cert | --tls-key | --tls-ca | --oidc-key | --oidc-issuer | --oidc-scope | \
         --proxy | --proxy-file | --no-proxy | --websocket-port | --websocket-url | --apt-repository | --apt-key | \
         --oidc-audience | --oidc-claim | --oidc-device-claim | --join | --allow-device | --lowest-port | --backup-dir | --restore | \
-        --allow-port | --join-group | --join-uses)
+        --allow-port | --join-group | --join-uses | --apt-login-file)
         if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
         shift
@@ -96,8 +96,7 @@ parse_value() {
     --proxy) parse_proxy "$1" "$2" ;;
     --proxy-file)
       { [ -r "$2" ] && [ ! -d "$2" ]; } || die "cannot read $2"
-      # Drops line ends, a byte order mark and the NUL bytes of UTF-16.
-      parse_proxy "$1" "$(head -c 4096 -- "$2" | tr -d '\000\r\n' | sed 's/^[^!-~]*//; s/ *$//')"
+      parse_proxy "$1" "$(short_text_of "$2" | tr -d '\n')"
       ;;
     --no-proxy)
       proxy_exceptions=$proxy_exceptions,$(printf '%s' "$2" | tr -s ', ' ,)
@@ -109,6 +108,7 @@ parse_value() {
       apt_repository=$2
       ;;
     --apt-key) apt_key=$2 ;;
+    --apt-login-file) apt_login_file=$2 ;;
     --backup-dir)
       matches "$2" 'none|(/[A-Za-z0-9._@+ -]+)+/?' ||
         usage_error '--backup-dir: must be an absolute path of A-Z a-z 0-9 . _ @ + - and spaces'
@@ -129,6 +129,9 @@ parse_value() {
     *) for_init "$1" "$2" ;;
   esac
 }
+
+# Prints a short file without what editors add: a byte order mark, the NUL bytes of UTF-16, and spaces at the end of a line.
+short_text_of() { head -c 4096 -- "$1" | tr -d '\000\r' | sed 's/^[^!-~]*//; s/ *$//'; }
 
 # Collects the paths of a class. A path covers what is below it, and a final * stands for any ending.
 allow_device() {
@@ -197,8 +200,8 @@ check_command_line() {
     usage_error '--upgrade-trial and --no-upgrade-trial cannot be combined with --control-plane or --uninstall'
   [ -z "$proxy$proxy_exceptions" ] || [ "$control/$action" = no/install ] ||
     usage_error '--proxy and --no-proxy cannot be combined with --control-plane or --uninstall'
-  [ -z "$apt_repository$apt_key" ] || [ "$control/$action" = no/install ] ||
-    usage_error '--apt-repository and --apt-key cannot be combined with --control-plane or --uninstall'
+  [ -z "$apt_repository$apt_key$apt_login_file" ] || [ "$control/$action" = no/install ] ||
+    usage_error '--apt-repository, --apt-key and --apt-login-file cannot be combined with --control-plane or --uninstall'
   if [ "$control" = yes ]; then
     [ "$configured/$switch_agent/$live" = no/no/yes ] || usage_error "--control-plane cannot be combined with --root or a device's options"
     [ -z "$restore_from" ] || [ "$action/$start" = install/yes ] ||

@@ -31,6 +31,8 @@ PORTS_FILE=/etc/sysctl.d/60-harmony-fleet.conf
 # What root allows fleetctl exec and port-forward to do. The agent accepts no more than SUPPORT_PORTS_MAX ports.
 SUPPORT_FILE=$CONFIG/support.json
 SUPPORT_PORTS_MAX=32
+# Whether root or the settings gave each grant; see grant_owners.sh.
+GRANT_OWNERS=$CONFIG/grant-owners
 # While this file exists, the packages of a system upgrade are on trial. Their guard writes the next three itself.
 UPGRADE_TRIAL_MARK=$CONFIG/upgrade-trial
 UPGRADE_GUARD=/etc/harmony-fleet-upgrade
@@ -44,6 +46,8 @@ PROXY_PODMAN=/etc/systemd/user/podman.service.d/harmony-fleet-proxy.conf
 # The fleet's apt repository. While APT_SOURCE exists, a system upgrade installs $PACKAGE from it.
 APT_SOURCE=/etc/apt/sources.list.d/harmony-fleet.sources
 APT_KEY=/etc/apt/keyrings/harmony-fleet.asc
+# Only install.sh writes or removes the repository's login.
+APT_LOGIN=/etc/apt/auth.conf.d/harmony-fleet-subscription.conf
 HOSTS_HOOK=/usr/share/containers/oci/hooks.d/harmony-fleet.json
 # Written by configure-podman.sh.
 PODMAN_SETTINGS=$STATE/home/.config/containers/containers.conf.d/00-harmony-fleet.conf

@@ -103,6 +103,8 @@ setting):
                              give 'URL SUITE COMPONENT'
   --apt-key FILE             that repository's public key, from gpg --armor
                              --export
+  --apt-login-file FILE      that repository's login, as one line USER:PASSWORD,
+                             or none; a new URL needs the login again
 
 control plane (NATS, operator and auth callout on this machine; options are
 remembered):

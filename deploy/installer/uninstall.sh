@@ -81,6 +81,7 @@ purge_data() {
       ! getent group "$ACCOUNT" >/dev/null || groupdel "$ACCOUNT"
     fi
   fi
+  remove "$APT_LOGIN"
   remove "$CONFIG"
   remove "$STATE"
   remove /run/harmony-fleet

@@ -4,6 +4,7 @@ import { installed } from "./installed_device.ts";
 
 const SOURCE = "/etc/apt/sources.list.d/harmony-fleet.sources";
 const KEY = "/etc/apt/keyrings/harmony-fleet.asc";
+const LOGIN = "/etc/apt/auth.conf.d/harmony-fleet-subscription.conf";
 const FLAT = `644 Types: deb\nURIs: https://apt.example/\nSuites: /\nSigned-By: ${KEY}\n`;
 
 function keyText(content: string, kind = "PUBLIC"): string {
@@ -13,6 +14,11 @@ function keyText(content: string, kind = "PUBLIC"): string {
 async function keyOption(world: InstallSandbox, text: string): Promise<string[]> {
   await world.write(world.path("key.asc"), text);
   return ["--apt-key", world.path("key.asc")];
+}
+
+async function loginOption(world: InstallSandbox, text: string): Promise<string[]> {
+  await world.write(world.path("login"), text);
+  return ["--apt-login-file", world.path("login")];
 }
 
 async function aptFiles(world: InstallSandbox): Promise<(string | undefined)[]> {
@@ -73,7 +79,35 @@ Deno.test("--apt-repository replaces a source and a pin that were written by han
     assertEquals(await leftAfter("--from", release, "--apt-repository", "https://apt.example/", ...key), [otherPin]);
   }));
 
-Deno.test("install.sh refuses a repository or key that apt cannot use", () =>
+Deno.test("a subscription keeps its login until root removes it, purges the device or names another repository", () =>
+  InstallSandbox.use(async (world) => {
+    await Deno.mkdir(world.device("/etc/apt"));
+    const setup = [...firstInstall(world, await world.release("1.0.0")), ...await keyOption(world, keyText("one"))];
+    const loginAfter = async (...args: string[]) => {
+      const { code, out, err } = await world.run(["--root", world.root, ...args]);
+      assertEquals([code, err, out.includes("s3cret")], [0, "", false]);
+      const files = Object.entries(await world.tree()).filter(([, content]) => content.includes("s3cret"));
+      return files.map((file) => file.join(" "));
+    };
+    const given = await loginOption(world, "\ufeffshops:s3cret:2\r\n\r\n");
+    const subscription = [...setup, "--apt-repository", "https://apt.example/closed"];
+    const login = [`${LOGIN} 600 machine https://apt.example/closed/ login shops password s3cret:2\n`];
+    assertEquals(await loginAfter(...subscription, ...given, "--dry-run"), []);
+    assertEquals(await loginAfter(...subscription, ...given), login);
+    for (const args of [subscription, ["--uninstall"], setup]) assertEquals(await loginAfter(...args), login);
+    const endings = [
+      [...setup, "--apt-login-file", "none"],
+      [...setup, "--apt-repository", "https://apt.example/closed/other"],
+      [...setup.slice(0, -2), "--apt-repository", "none"],
+      ["--uninstall", "--purge"],
+    ];
+    for (const args of endings) {
+      assertEquals(await loginAfter(...subscription, ...given), login);
+      assertEquals(await loginAfter(...args), [], args.at(-1));
+    }
+  }));
+
+Deno.test("install.sh refuses a repository, key or login that apt cannot use", () =>
   InstallSandbox.use(async (world) => {
     const refuses = async (args: string[], expectedCode: number, message: string) => {
       const { code, err } = await world.live(args);
@@ -94,4 +128,12 @@ Deno.test("install.sh refuses a repository or key that apt cannot use", () =>
     }
     await refuses([...repository, ...await keyOption(world, keyText("s3cret", "PRIVATE"))], 1, "holds a private key");
     await refuses([...repository, ...await keyOption(world, keyText("one").slice(0, 50))], 1, "is not a public key");
+    await refuses(await loginOption(world, "shops:s3cret"), 64, "--apt-login-file needs a repository");
+    const subscription = [...repository, ...await keyOption(world, keyText("one"))];
+    await refuses([...subscription, "--apt-login-file", "shops:s3cret"], 1, "cannot read the file of --apt-login-file");
+    for (
+      const text of ["", "s3cret", ":s3cret", "shops:s3cret two", "shops:s3cret\nmore", "a:s3cret".padEnd(2049, "x")]
+    ) {
+      await refuses([...subscription, ...await loginOption(world, text)], 1, "must be one line USER:PASSWORD");
+    }
   }));

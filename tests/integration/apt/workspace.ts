@@ -148,8 +148,10 @@ export class Workspace {
     return packageGuard({ fs: osFileSystem, log: silentLogger, command, folder: `${this.folder}/${GUARD}` }).read();
   }
 
-  build(): Promise<ProgramResult> {
-    return tryProgram(`${this.source}/deploy/apt/build-settings.sh`, ["settings", "apt"], { cwd: this.folder });
+  build(...options: readonly string[]): Promise<ProgramResult> {
+    return tryProgram(`${this.source}/deploy/apt/build-settings.sh`, [...options, "settings", "apt"], {
+      cwd: this.folder,
+    });
   }
 
   /** Builds the next version, which counts from 1, and returns the package's path. */
