@@ -93,9 +93,9 @@ rebuild_for_new_files() {
 # Fails, and sets $cause, if the settings change the initramfs of a device that must not rebuild it.
 may_rebuild() {
   has_changed_inputs initramfs && has_boot_file initramfs || return 0
-  obstacle=$(initramfs_obstacle)
-  [ -n "$obstacle" ] || return 0
-  cause="they change $(changed_inputs initramfs | first_line), which goes into the initramfs, and $obstacle"
+  rebuild_obstacle=$(initramfs_obstacle)
+  [ -n "$rebuild_obstacle" ] || return 0
+  cause="they change $(changed_inputs initramfs | first_line), which goes into the initramfs, and $rebuild_obstacle"
   return 1
 }
 
