@@ -33,6 +33,24 @@ export interface GuardRecord {
   readonly problem?: string;
   /** True if the version is undone, and root holds the package with `apt-mark`. */
   readonly isHeld?: boolean;
+  readonly holdDelay?: HoldDelay;
+}
+
+/** How a local hold has delayed the rollback of a trial that has no verdict yet. */
+export interface HoldDelay {
+  readonly durationMs: number;
+  /** The failed check, while the guard is waiting for the hold to end. */
+  readonly waitingCause?: string;
+}
+
+/** The longest time by which a local hold delays a rollback, in ms. */
+export const HOLD_DELAY_MAX_MS = 2 * 3_600_000;
+
+/** Reads the delay from the fields of either guard's record. */
+export function holdDelayOf(fields: ReadonlyMap<string, string>, cause: string): HoldDelay | undefined {
+  const durationMs = Math.min(Number(fields.get("held_seconds")) * 1_000, HOLD_DELAY_MAX_MS);
+  if (fields.get("verdict") !== "pending" || !(durationMs > 0)) return undefined;
+  return defined({ durationMs, waitingCause: fields.get("awaits_hold") === "yes" ? cause : undefined });
 }
 
 /** Splits a guard's record, which has a line `NAME=VALUE` for each field. */
@@ -48,10 +66,12 @@ export function recordFields(record: string): ReadonlyMap<string, string> {
 export function parseGuardRecord(record: string, problem = ""): GuardRecord {
   const fields = recordFields(record);
   const line = (value = "", maxChars = SETTINGS_TEXT_MAX_CHARS) => bounded(printable(value.trim()), maxChars);
+  const cause = line(fields.get("cause")) || "the guard's record names no cause";
   return defined({
     verdict: GUARD_VERDICTS.find((verdict) => verdict === fields.get("verdict")) ?? "undecided",
     version: line(fields.get("version"), SHORT_TEXT_MAX_CHARS),
-    cause: line(fields.get("cause")) || "the guard's record names no cause",
+    cause,
+    holdDelay: holdDelayOf(fields, cause),
     problem: line(problem) || undefined,
   });
 }

@@ -20,7 +20,7 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";
 import { Mutex } from "../../lib/mutex.ts";
-import { type GuardRecord, undoneSettingsOf } from "./guard_record.ts";
+import { type GuardRecord, type HoldDelay, undoneSettingsOf } from "./guard_record.ts";
 import type { SettingsGuard } from "./ports.ts";
 import { judgeSettings } from "./settings_result.ts";
 import type { TrialVerdicts } from "./trial_port.ts";
@@ -29,6 +29,7 @@ import {
   TRIAL_FAILURES,
   type TrialFailure,
   type TrialResult,
+  withHoldDelay,
   withTrialResult,
 } from "./trial_result.ts";
 
@@ -78,6 +79,8 @@ export class GuardVerdicts {
   #record: GuardRecord | null = null;
   /** Since when a guard has owed a verdict, by the monotonic clock. */
   #owedSinceMs: number | undefined;
+  /** How long a hold has delayed that verdict. It outlasts the settings' record of it, since the packages pass later. */
+  #delayMs = 0;
 
   private constructor(options: GuardVerdictsOptions) {
     this.#options = options;
@@ -99,8 +102,13 @@ export class GuardVerdicts {
       // The packages get their verdict last. Once they have one, the settings' record that is read next is final too.
       await trial?.refresh();
       this.#record = await settings?.read() ?? null;
-      if (this.#owesVerdict(ledger)) this.#owedSinceMs ??= clock.monotonicMs();
-      else this.#owedSinceMs = undefined;
+      if (this.#owesVerdict(ledger)) {
+        this.#owedSinceMs ??= clock.monotonicMs();
+        this.#delayMs = Math.max(this.#delayMs, ...this.#holdDelays.map(({ durationMs }) => durationMs));
+      } else {
+        this.#owedSinceMs = undefined;
+        this.#delayMs = 0;
+      }
       if (this.#isOverdue && !isUpgrading(ledger)) await trial?.noteOverdue();
       const attemptId = ledger.run?.attempt.attemptId;
       if (attemptId === undefined || this.#failures.has(attemptId)) return;
@@ -134,7 +142,7 @@ export class GuardVerdicts {
     const failure = this.#failures.get(attemptId);
     if (failure !== undefined) return { kind: "failed", ...failure };
     if (run?.attempt.attemptId !== attemptId) return { kind: "unchanged" };
-    return this.#judge(run, this.#isOverdue);
+    return withHoldDelay(this.#judge(run, this.#isOverdue), this.#holdDelays);
   }
 
   #judge(run: LedgerRun, isOverdue: boolean): TrialResult {
@@ -149,10 +157,14 @@ export class GuardVerdicts {
     return run !== null && this.#judge(run, false).kind === "waiting";
   }
 
+  get #holdDelays(): HoldDelay[] {
+    return [this.#record?.holdDelay, this.#options.trial?.holdDelay].filter((delay) => delay !== undefined);
+  }
+
   get #isOverdue(): boolean {
     const { clock, trial } = this.#options;
     const waitMs = trial?.isLong ? LONG_VERDICT_WAIT_MS : VERDICT_WAIT_MS;
-    return clock.monotonicMs() - (this.#owedSinceMs ?? Infinity) >= waitMs;
+    return clock.monotonicMs() - (this.#owedSinceMs ?? Infinity) >= waitMs + this.#delayMs;
   }
 
   async #load(): Promise<void> {

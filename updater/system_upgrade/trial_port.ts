@@ -5,6 +5,7 @@
  */
 import type { TrialObstacleReason, UpgradeTrial } from "../../contracts/devices/upgrade_trial.ts";
 import type { LedgerRun } from "../../contracts/updater/ledger.ts";
+import type { HoldDelay } from "./guard_record.ts";
 import type { TrialResult } from "./trial_result.ts";
 import type { PackageVersion } from "./upgrade_plan.ts";
 
@@ -70,6 +71,7 @@ export interface TrialSteps {
 export interface TrialVerdicts {
   /** Whether the guard is checking or undoing packages. */
   readonly isPending: boolean;
+  readonly holdDelay: HoldDelay | undefined;
   /** Whether a system is kept for the long trial of a device that connects late. */
   readonly isLong: boolean;
   /** Undefined if the trial is turned off, or is only a default that this device can never use. */

@@ -11,6 +11,7 @@ import type { FailureClass } from "../../contracts/core/errors.ts";
 import { bounded } from "../../contracts/core/formats.ts";
 import { type LedgerRun, statusOfRun } from "../../contracts/updater/ledger.ts";
 import { hasOnlySkippedSources, type SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
+import type { HoldDelay } from "./guard_record.ts";
 
 /** The failures that a trial can add to an upgrade, and their classes. A test compares this table with the docs. */
 export const TRIAL_FAILURES = {
@@ -53,6 +54,14 @@ export function combineResults(settings: TrialResult, packages: TrialResult): Tr
   if (packages.kind === "waiting" || settings.kind === "unchanged") return packages;
   const [first, second] = settings.reason === "SettingsRejected" ? [settings, packages] : [packages, settings];
   return { ...packages, ...failedResult(first.reason, `${first.error}; ${second.error}`) };
+}
+
+/** Makes a waiting result say so if a guard is waiting for the end of a local hold. */
+export function withHoldDelay(result: TrialResult, delays: readonly HoldDelay[]): TrialResult {
+  const cause = delays.find(({ waitingCause }) => waitingCause !== undefined)?.waitingCause;
+  if (result.kind !== "waiting" || cause === undefined) return result;
+  const detail = `a local hold delays the rollback by two hours at most; the trial has failed, because ${cause}`;
+  return { ...result, detail: bounded(detail) };
 }
 
 /** Corrects the status of a system upgrade that the ledger has recorded as ended. */

@@ -32,12 +32,12 @@ inspect_unpack() {
 }
 
 check_new() {
-  if [ "$boots" -gt "$BOOTS_MAX" ]; then
+  if has_used_up_boots; then
     cause="$BOOTS_MAX boots in a row ended before the trial did" is_suspect=no
     fire Failed
   elif has_set initramfs || has_set grub; then
     complete_boot_files
-  elif unlocked run_agent_check && unlocked run_apt_check && unlocked run_settled_checks; then
+  elif check_with_hold run_both_rounds; then
     cause=''
     fire Passed
   else
@@ -45,6 +45,8 @@ check_new() {
     fire Failed
   fi
 }
+
+run_both_rounds() { unlocked run_agent_check && unlocked run_apt_check && unlocked run_settled_checks; }
 
 run_settled_checks() {
   await_settled_boot
@@ -173,7 +175,7 @@ is_try_due() { has_set new && [ "$(date +%s)" -ge "$((undone_at + $1))" ] && ! i
 
 begin_own_try() {
   unlocked await_idle
-  tries=$((tries + 1))
+  tries=$((tries + 1)) held_seconds=0
   attempt prepare_retry
   if [ "$attempt_code" = 0 ]; then
     fire TryIsDue

@@ -4,12 +4,14 @@
 RESERVE_BYTES=1048576
 # The smallest block of ext4, which is twice the size of a long record.
 RECORD_BYTES=1024
+# The variables that both layers store. A guard ignores the fields that it does not know, and drops them when it writes.
+SHARED_FIELDS='state verdict boot started task boots cause is_suspect tries held_seconds awaits_hold'
 
 # Points the functions of this file at the settings. A layer's folder holds its record, and is its lock.
 use_settings_layer() {
   layer_folder=$GUARD service=$SETTINGS_SERVICE first_state=accepted
   # The record has a line NAME=VALUE for each of these variables. Later versions of the guard and the updater read it too.
-  record_fields='state verdict version boot started task boots cause is_suspect late_task undone_at tries'
+  record_fields="$SHARED_FIELDS version late_task undone_at"
 }
 
 # Resets the variables that describe one version's trial.
@@ -25,6 +27,8 @@ begin_record() {
   late_task=''
   # When the new files were last undone, in seconds since 1970, and how often the guard has tried them again by itself.
   undone_at=0 tries=0
+  # How long a local hold has delayed the rollback, and whether the guard is waiting for it now; see holding.sh.
+  held_seconds=0 awaits_hold=no
 }
 
 # is_recorded_version VERSION: dpkg prints a version without the epoch 0. It cannot make the comparison itself, because
@@ -78,7 +82,7 @@ fire() {
     applies && NF > 1 && $(NF - 1) == event { print $NF }')
   [ -n "$next_state" ] || return 0
   say "${version:-$task}: $state, $1, $next_state"
-  state=$next_state last_event=$1
+  state=$next_state last_event=$1 awaits_hold=no
   boot=$(boot_id)
   write_record
 }

@@ -32,6 +32,8 @@ here=${0%/*}
 . "$here/../guard/checks.sh"
 # shellcheck source=../guard/settling.sh
 . "$here/../guard/settling.sh"
+# shellcheck source=../guard/holding.sh
+. "$here/../guard/holding.sh"
 # shellcheck source=../guard/actions.sh
 . "$here/../guard/actions.sh"
 # shellcheck source=../guard/switching.sh
@@ -152,7 +154,7 @@ retry() {
     return 0
   fi
   prepare_retry
-  task=$1 boots=0 tries=0
+  task=$1 boots=0 tries=0 held_seconds=0
   fire TaskRetries
   switch_to_new
   forget_unchanged_inputs

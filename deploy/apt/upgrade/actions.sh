@@ -1,5 +1,5 @@
-# The system's actions of the table in states.sh. The service holds the layer's lock throughout, because only a task
-# would want it, and tasks wait for the verdict.
+# The system's actions of the table in states.sh. The service keeps the layer's lock except while it waits for a hold,
+# because only a task would want the lock, and tasks wait for the verdict.
 
 # How long a check may take on a device that has been up for a while, in seconds.
 RECHECK_SECONDS=$((TRIAL_SECONDS < 60 ? TRIAL_SECONDS : 60))
@@ -63,11 +63,12 @@ check_without_boot() {
   started=$(uptime_seconds)
   # An agent stays ready when it loses NATS, so only a new start proves anything.
   ! does_check_count agent || systemctl restart "$AGENT" || :
-  if run_counted_checks; then pass_check; else fail_check; fi
+  judge_new_system
 }
 
 check_new_system() {
-  if [ "$boots" -gt "$BOOTS_MAX" ] && ! ask_settings have_settings_passed; then
+  share_delay_with_settings
+  if has_used_up_boots && ! ask_settings have_settings_passed; then
     cause="$BOOTS_MAX boots in a row ended before the trial did"
     fire Failed
     return 0
@@ -79,18 +80,30 @@ check_new_system() {
       fire SettingsSwitched
       ;;
     passed) pass_check ;;
-    *) if run_counted_checks; then pass_check; else fail_check; fi ;;
+    *) judge_new_system ;;
   esac
 }
 
-pass_check() {
-  cause=''
-  fire Passed
+# The settings go back first. A hold that has delayed them has only the rest of its time for the packages.
+share_delay_with_settings() {
+  settings_delay=$(ask_settings print_delay) || return 0
+  [ "$settings_delay" -le "$held_seconds" ] || held_seconds=$settings_delay
 }
 
-fail_check() {
-  has_failed_check=yes
-  fire Failed
+print_delay() { are_settings_on_trial && echo "$held_seconds"; }
+
+judge_new_system() {
+  if check_with_hold run_counted_checks; then
+    pass_check
+  else
+    has_failed_check=yes
+    fire Failed
+  fi
+}
+
+pass_check() {
+  cause='' held_seconds=0
+  fire Passed
 }
 
 prepare_rollback() {

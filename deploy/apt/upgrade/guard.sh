@@ -29,6 +29,8 @@ here=${0%/*}
 . "$here/../guard/checks.sh"
 # shellcheck source=../guard/settling.sh
 . "$here/../guard/settling.sh"
+# shellcheck source=../guard/holding.sh
+. "$here/../guard/holding.sh"
 # shellcheck source=../guard/actions.sh
 . "$here/../guard/actions.sh"
 # shellcheck source=../guard/switching.sh
@@ -62,8 +64,7 @@ OTHER_DPKG_SECONDS=300
 use_system_layer() {
   layer_folder=$UPGRADE_GUARD service=$UPGRADE_SERVICE first_state=system-accepted
   # Here, is_suspect says that a check has failed and the old system has then passed. $tries counts repeated rollbacks.
-  record_fields='state verdict boot started task boots cause is_suspect tries checks has_failed_check left_database obstacle'
-  record_fields="$record_fields is_long is_late usual_seconds"
+  record_fields="$SHARED_FIELDS checks has_failed_check left_database obstacle is_long is_late usual_seconds"
   begin_upgrade ''
 }
 

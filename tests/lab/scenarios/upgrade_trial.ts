@@ -7,24 +7,17 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { dirname } from "node:path";
 import { UPGRADE_ROOT_RESERVE_BYTES, UPGRADE_VAR_RESERVE_BYTES } from "../../../contracts/core/limits.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID } from "../lab_fleet.ts";
 import { runParts } from "../parts.ts";
 import type { Scenario } from "../scenario.ts";
-import { guardLogs, shortTrial, UPGRADE_GUARD } from "../trials/guard.ts";
+import { guardLogs, UPGRADE_GUARD } from "../trials/guard.ts";
+import { heldRollback } from "../trials/held_rollback.ts";
 import { lateCut } from "../trials/late_cut.ts";
 import { lateLink } from "../trials/late_link.ts";
-import {
-  GOOD_PATCHES,
-  NETWORK,
-  PatchedShop,
-  SETTINGS,
-  SHORT_TRIAL_SECONDS,
-  TOOL,
-  TOOL_FILES,
-} from "../trials/patched_shop.ts";
+import { outage } from "../trials/outage.ts";
+import { GOOD_PATCHES, NETWORK, PatchedShop, SETTINGS, TOOL, TOOL_FILES } from "../trials/patched_shop.ts";
 import { cutAfterSyncs } from "../trials/power.ts";
 import { BAD_FSTAB, guidePin } from "../trials/settings.ts";
 import { SHOP_TOOLS, withShop } from "../trials/shop.ts";
@@ -68,28 +61,6 @@ async function pinnedPackage(fleet: PatchedShop): Promise<void> {
   await fleet.assertReachesBoth([SETTINGS, TOOL], "pinned");
   // The settings of later parts lack the pin.
   await fleet.shop.packages.sh(fleet.shop.packages.folder, `rm ${NETWORK}_${version}_all.deb`);
-}
-
-/** NATS is away until the old system has failed its check too. */
-async function outage(fleet: PatchedShop): Promise<void> {
-  const { device, fleet: { server } } = fleet.lab;
-  const dropIn = `/etc/${UPGRADE_GUARD.dropIn}`;
-  await device.sh(`mkdir -p ${dirname(dropIn)}`);
-  await device.write(dropIn, shortTrial(SHORT_TRIAL_SECONDS));
-  await fleet.addGoodPatches();
-  await fleet.startTask();
-  await UPGRADE_GUARD.until(device, "system-armed", "system-trial");
-  await server.pause();
-  try {
-    await UPGRADE_GUARD.until(device, "system-undone");
-    await device.sh(`rm ${dropIn}; sync -f /etc`);
-  } finally {
-    server.resume();
-  }
-  await fleet.assertStopped(UNDECIDED);
-  await fleet.assertScheduleGoesOn();
-  assertEquals(await device.sh(`grep ^is_suspect= ${UPGRADE_GUARD.folder}/record`), "is_suspect=no");
-  await fleet.assertReachesBoth(GOOD_PATCHES);
 }
 
 /** Only the settings are undone, and the patch stays. */
@@ -216,6 +187,7 @@ const PARTS = {
   outage,
   "late-cut": lateCut,
   "late-link": lateLink,
+  hold: heldRollback,
   "bad-settings": badSettings,
   "good-settings": goodSettings,
   updater: newUpdater,

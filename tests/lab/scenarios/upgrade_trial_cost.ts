@@ -14,7 +14,7 @@ import type { LabFleet } from "../lab_fleet.ts";
 import { type PackageLab, withSubscription } from "../package_lab.ts";
 import type { NoteFigure, Scenario } from "../scenario.ts";
 import { addAllPatches, installOldVersions, sharePatches } from "../trials/debian_patches.ts";
-import { KEPT_SYSTEM, TASK_TIMEOUT_MS, UPGRADE_GUARD } from "../trials/guard.ts";
+import { KEPT_SYSTEM, settleQuickly, TASK_TIMEOUT_MS, UPGRADE_GUARD } from "../trials/guard.ts";
 import { repeating } from "../trials/power.ts";
 
 const MIB = 1_024 ** 2;
@@ -87,6 +87,7 @@ export const UPGRADE_TRIAL_COST: Scenario = {
       await measure(lab, packages, false, note);
       const { code, stderr } = await lab.installAgain("--upgrade-trial");
       assertEquals(code, 0, stderr);
+      await settleQuickly(lab.device);
       await measure(lab, packages, true, note);
     }),
 };

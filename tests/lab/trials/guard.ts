@@ -44,12 +44,21 @@ class Guard {
   }
 
   /** Waits until the guard is in one of these states. */
-  async until(device: Device, ...states: readonly string[]): Promise<void> {
+  until(device: Device, ...states: readonly string[]): Promise<void> {
+    return this.#untilRecordHas(device, states.map((state) => `state=${state}`));
+  }
+
+  /** Waits until a local hold delays the rollback. */
+  untilHeld(device: Device): Promise<void> {
+    return this.#untilRecordHas(device, ["awaits_hold=yes"]);
+  }
+
+  async #untilRecordHas(device: Device, lines: readonly string[]): Promise<void> {
     const isThere = async () => {
       const record = await Deno.readTextFile(device.hostPath(`${this.folder}/record`)).catch(() => "");
-      return states.some((state) => record.startsWith(`state=${state}\n`));
+      return record.split("\n").some((line) => lines.includes(line));
     };
-    await waitUntil(`the guard to be ${states.join(" or ")}`, isThere, TASK_TIMEOUT_MS, 200);
+    await waitUntil(`the guard to record ${lines.join(" or ")}`, isThere, TASK_TIMEOUT_MS, 200);
   }
 
   /** Waits until the guard has disabled itself. Before that, it may still reboot the device or change its state. */
@@ -64,7 +73,7 @@ class Guard {
 export const SETTINGS_GUARD = new Guard("settings", "");
 export const UPGRADE_GUARD = new Guard("upgrade", "system-");
 
-/** Spares each trial that passes its pause of two minutes. A {@link shortTrial} overrides this, since its name sorts later. */
+/** Shortens the pause between the rounds of every trial. A {@link shortTrial} overrides this, since its name sorts later. */
 export async function settleQuickly(device: Device): Promise<void> {
   for (const { unit } of [SETTINGS_GUARD, UPGRADE_GUARD]) {
     const folder = `/etc/systemd/system/${unit}.d`;

@@ -141,6 +141,12 @@ export class PatchedShop {
     await this.#assertWhole(device, undone.split("\n"));
   }
 
+  /** Checks that a device has exactly the packages and files of its baseline. */
+  async assertUnchanged(device: Device): Promise<void> {
+    await this.#assertUpgraded(device, []);
+    await this.#assertWhole(device);
+  }
+
   /** Lets the schedule go on after a task that has stopped it. */
   async resumeSchedule(): Promise<void> {
     await this.shop.packages.fleetctl("schedule", "resume", SCHEDULE);

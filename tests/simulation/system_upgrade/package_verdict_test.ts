@@ -130,7 +130,7 @@ Deno.test("a task fails if its packages fail their trial and cannot be undone", 
   assertEquals(await device.report(), { obstacle: { reason: "GuardFailed", detail: "/boot is full" } });
 });
 
-Deno.test("a guard without a verdict fails the task after an hour, and turning the trial off frees the device", async () => {
+Deno.test("a guard without a verdict fails the task in the end, and turning the trial off frees the device", async () => {
   const device = await UpgradingDevice.create({ good: "2" });
   await device.upgrade();
   device.elapsedMs += VERDICT_WAIT_MS - 1;

@@ -203,7 +203,7 @@ Deno.test("settings that did not arrive fail the task, after it has patched and 
   assertEquals(await device.result(), "succeeded NothingToDo");
 });
 
-Deno.test("a guard that gives no verdict holds up tasks for an hour, and no longer", async () => {
+Deno.test("a guard that gives no verdict holds up tasks for 90 minutes, and no longer", async () => {
   const device = await Device.create();
   await device.run(1, "settings");
   await device.boot("installed");

@@ -8,6 +8,7 @@ import settingsActions from "../../../deploy/apt/guard/actions.sh" with { type: 
 import bootFiles from "../../../deploy/apt/guard/boot_files.sh" with { type: "text" };
 import checks from "../../../deploy/apt/guard/checks.sh" with { type: "text" };
 import fileSets from "../../../deploy/apt/guard/file_sets.sh" with { type: "text" };
+import holding from "../../../deploy/apt/guard/holding.sh" with { type: "text" };
 import nextTask from "../../../deploy/apt/guard/next_task.sh" with { type: "text" };
 import originals from "../../../deploy/apt/guard/originals.sh" with { type: "text" };
 import record from "../../../deploy/apt/guard/record.sh" with { type: "text" };
@@ -37,6 +38,7 @@ const PARTS: Readonly<Record<string, string>> = {
   "../guard/record.sh": record,
   "../guard/checks.sh": checks,
   "../guard/settling.sh": settling,
+  "../guard/holding.sh": holding,
   "../guard/actions.sh": settingsActions,
   "../guard/switching.sh": switching,
   "../guard/originals.sh": originals,

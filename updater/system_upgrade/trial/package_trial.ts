@@ -7,6 +7,7 @@ import { defined } from "../../../contracts/core/defined.ts";
 import type { UpgradeTrial } from "../../../contracts/devices/upgrade_trial.ts";
 import type { LedgerRun } from "../../../contracts/updater/ledger.ts";
 import { Mutex } from "../../../lib/mutex.ts";
+import type { HoldDelay } from "../guard_record.ts";
 import type { PackageManager, PackageVersions } from "../ports.ts";
 import type { AptChoice, Obstacle, PlanDifference, TrialSteps, TrialVerdicts } from "../trial_port.ts";
 import type { TrialResult } from "../trial_result.ts";
@@ -91,6 +92,10 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
 
   get isLong(): boolean {
     return isKept(this.#record) && this.#record?.isLong === true;
+  }
+
+  get holdDelay(): HoldDelay | undefined {
+    return this.#record?.holdDelay;
   }
 
   get report(): UpgradeTrial | undefined {

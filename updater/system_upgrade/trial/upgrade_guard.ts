@@ -8,7 +8,7 @@ import { defined } from "../../../contracts/core/defined.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
 import { TRIAL_OBSTACLES, TRIAL_TEXT_MAX_CHARS } from "../../../contracts/devices/upgrade_trial.ts";
 import { printable } from "../../../lib/printable.ts";
-import { recordFields } from "../guard_record.ts";
+import { type HoldDelay, holdDelayOf, recordFields } from "../guard_record.ts";
 import type { Obstacle } from "../trial_port.ts";
 import type { PackageVersion } from "../upgrade_plan.ts";
 
@@ -36,6 +36,7 @@ export interface UpgradeRecord {
   readonly late?: { readonly usualSeconds: number };
   /** The boot in which the guard has last written the record. */
   readonly bootId?: string;
+  readonly holdDelay?: HoldDelay;
   /** Why the guard could not keep the system, or could not return to it. */
   readonly obstacle?: Obstacle;
   /** The versions that were undone. Empty for any verdict but `undecided`. */
@@ -96,6 +97,7 @@ export function parseUpgradeRecord(text: string): UpgradeRecord {
     isLong: fields.get("is_long") === "yes",
     late: fields.get("is_late") === "yes" && usualSeconds ? { usualSeconds: Number(usualSeconds) } : undefined,
     bootId: fields.get("boot"),
+    holdDelay: holdDelayOf(fields, cause),
     obstacle: obstacle ? { reason, detail: cause } : undefined,
     brought: [],
   });
