@@ -10,8 +10,6 @@ import type { RolloutHistoryRecord } from "../../contracts/history/history_recor
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
-import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
-import { STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_statuses.ts";
 import { loadLiveness } from "../../fleet/devices/listing/kind.ts";
 import {
   answerPackageQuery,
@@ -24,7 +22,7 @@ import { imageUsers } from "../../fleet/devices/listing/search.ts";
 import type { FleetAccess, History } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/resources/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
-import { STAGED } from "../../fleet/kinds/staged.ts";
+import { readRolloutsInFull } from "../../fleet/kinds/staged.ts";
 import type { ResourceOf, StagedKind } from "../../fleet/ports/resource_store.ts";
 import { readChangesOfSample } from "../../fleet/status/change_sample.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
@@ -42,12 +40,6 @@ import { type StatusReport, statusReport } from "../../fleet/status/report.ts";
 import { talliedDeployments } from "../../fleet/status/rollout_findings.ts";
 import { reportedRuns } from "../../fleet/status/task_findings.ts";
 import { DASHBOARD_OLD_AFTER_MS, type LiveFleet } from "./live_fleet.ts";
-
-/**
- * Up to this fleet size, reading all deployment statuses at once is cheaper than asking for those of each device on a
- * page.
- */
-const ONE_PASS_DEVICES_MAX = 2_000;
 
 /**
  * The fleet's status report. `isComplete` is false while data that could reveal more problems (findings) is still
@@ -122,18 +114,13 @@ export class Visit {
    * of that kind.
    */
   rollouts(name?: string, kind: StagedKind = "AgentRelease"): Promise<readonly RolloutHistoryRecord[] | undefined> {
-    return this.readHistory(`rollouts ${kind} ${name ?? ""}`, (fleet) => STAGED[kind].rollouts(fleet, name));
+    return this.readHistory(`rollouts ${kind} ${name ?? ""}`, (fleet) => readRolloutsInFull(kind, fleet, name));
   }
 
   /** Adds the latest heartbeats to one page of devices. */
   async deviceRows(devices: readonly Device[]): Promise<readonly ResourceRow<Device>[]> {
     const names = devices.map(({ metadata }) => metadata.name);
-    const times = await this.read(`seen ${names}`, async (fleet) => {
-      // Ask in small batches. For a longer list of names, `heartbeatTimes` would read the whole fleet's heartbeats.
-      const batches = Map.groupBy(names, (_, index) => Math.floor(index / HEARTBEATS_ONE_BY_ONE_MAX));
-      const listings = await Promise.all(batches.values().map((batch) => fleet.heartbeatTimes(batch)));
-      return { found: new Map(listings.flatMap(({ found }) => [...found])), problem: listings[0]?.problem };
-    });
+    const times = await this.read(`seen ${names}`, (fleet) => fleet.heartbeatTimes(names));
     if (times === undefined || this.live.oldSinceMs !== undefined) return devices;
     const { notes, rows } = await loadLiveness(devices, { ...this.live.fleet, heartbeatTimes: async () => times });
     for (const note of notes) this.notes.add(note);
@@ -143,15 +130,9 @@ export class Visit {
   /** Adds the latest heartbeats and the deployment statuses to one page of devices. */
   async rowsWithContainers(devices: readonly Device[]): Promise<readonly ResourceRow<Device>[]> {
     const names = devices.map(({ metadata }) => metadata.name);
-    const batchSize = this.live.view.devices.size > ONE_PASS_DEVICES_MAX ? STATUSES_ONE_BY_ONE_MAX : names.length;
     const [rows, statuses] = await Promise.all([
       this.deviceRows(devices),
-      this.read(`containers ${names}`, async (fleet) => {
-        const batches = Map.groupBy(names, (_, index) => Math.floor(index / batchSize));
-        const listings = await Promise.all(batches.values().map((batch) => fleet.deploymentStatuses(batch)));
-        const problem = listings.find(({ problem }) => problem !== undefined)?.problem;
-        return { found: new Map(listings.flatMap(({ found }) => [...found])), problem };
-      }),
+      this.read(`containers ${names}`, (fleet) => fleet.deploymentStatuses(names)),
     ]);
     return rows.map((row) => ({ ...row, deployments: statuses?.found.get(row.metadata.name) }));
   }

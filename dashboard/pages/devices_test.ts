@@ -1,6 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_statuses.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
@@ -44,24 +43,6 @@ Deno.test("the device list filters by image", async () => {
     names: ["shop-b"],
     notes: [],
   });
-});
-
-Deno.test("a page of a large fleet reads the containers of its own devices, one by one", async () => {
-  const asked: number[] = [];
-  const live = await shop((access) => ({
-    deploymentStatuses(ids) {
-      asked.push(ids.length);
-      return access.deploymentStatuses(ids);
-    },
-  }));
-  for (const device of [...live.view.devices.values()]) {
-    for (let index = 0; index < 1_000; index++) {
-      const name = `${device.metadata.name}${index}`;
-      live.view.putDevice(name, { ...device, metadata: { ...device.metadata, name } });
-    }
-  }
-  await listed(live, "");
-  assertEquals(Math.max(...asked), STATUSES_ONE_BY_ONE_MAX);
 });
 
 Deno.test("the device list filters by package, and never takes a query without an answer for no match", async () => {

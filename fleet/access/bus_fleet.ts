@@ -34,11 +34,16 @@ import { DEPLOYMENT_ROLLOUT_PREFIX, VALUES_ROLLOUT_PREFIX } from "../../contract
 import { rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { storedChange } from "../history/changes.ts";
 import { storeDeviceChanges } from "../history/device_events.ts";
-import { storeWorkload } from "../history/workloads.ts";
+import {
+  changesWithWorkloads,
+  outlineOf,
+  readWorkloads,
+  rolloutsWithWorkloads,
+  sharingWorkloads,
+  storeWorkload,
+} from "../history/workloads.ts";
 import {
   readBucketUsage,
-  readDeploymentChanges,
-  readDeploymentRollouts,
   readDeployments,
   readDeviceHistory,
   readDeviceReports,
@@ -47,6 +52,7 @@ import {
   readRestarts,
   readRollouts,
   readStableVersions,
+  readStoredChanges,
   readSystemUpgrades,
   readTask,
   readTaskHistory,
@@ -118,6 +124,10 @@ export function busFleet(
     return orUnavailable(read(), { kind: "unavailable" } as const);
   };
   const readRecord = deviceDocument(BUCKETS.releaseRollout, rolloutRecord, documentMaxBytes(BUCKETS.releaseRollout));
+  const pastWorkloads = sharingWorkloads(async (digests) =>
+    digests.length === 0 ? new Map() : await readWorkloads(await bus.bucket(BUCKETS.taskHistory), digests)
+  );
+  const storedChanges = (name: string) => orUnavailable(readStoredChanges(bus, name), { found: [], unreadable: [] });
   return {
     store,
     secrets: new SecretStore(bus, space),
@@ -141,14 +151,15 @@ export function busFleet(
       const reading = bus.bucket(BUCKETS.logins).then((logins) => REVOCATIONS.get(logins, deviceId));
       return orUnavailable(reading.then((stored) => ({ found: revokedSince(stored?.record) })), { found: undefined });
     },
-    heartbeatTimes: (deviceIds) => orUnavailable(readHeartbeatTimes(bus, deviceIds), { found: new Map() }),
+    heartbeatTimes: (deviceIds) => orUnavailable(readHeartbeatTimes(bus, deviceIds, space), { found: new Map() }),
     deviceReports: () => orUnavailable(readDeviceReports(bus), { found: new Map() }),
     imageGroups: () => orUnavailable(readImageGroups(bus), { found: [] }),
     packageVersions: (name) => orUnavailable(readPackageVersions(bus, name), { found: new Map() }),
     deployments: (scope) => orUnavailable(readDeployments(bus, scope), { found: [] }),
-    deploymentStatuses: (deviceIds) => orUnavailable(readDeploymentStatuses(bus, deviceIds), { found: new Map() }),
+    deploymentStatuses: (deviceIds) =>
+      orUnavailable(readDeploymentStatuses(bus, space, deviceIds), { found: new Map() }),
     followDeploymentStatuses(deviceIds, signal) {
-      const read = followDeploymentStatuses(bus, deviceIds, signal);
+      const read = followDeploymentStatuses(bus, space, deviceIds, signal);
       return (wanted) => orUnavailable(read(wanted), { found: new Map() });
     },
     systemUpgrades: (deviceId) => orUnavailable(readSystemUpgrades(bus, deviceId), { found: [] }),
@@ -163,8 +174,17 @@ export function busFleet(
     rolloutRecord: (kind, name) => readRecord(kind === "AgentRelease" ? name : DEPLOYMENT_ROLLOUT_PREFIX + name),
     valuesRecord: (name) => readRecord(VALUES_ROLLOUT_PREFIX + name),
     stableVersions: (kind, name, uid) => orUnavailable(readStableVersions(bus, kind, name, uid), { found: undefined }),
-    deploymentRollouts: (name) => orUnavailable(readDeploymentRollouts(bus, name), { found: [], unreadable: [] }),
-    deploymentChanges: (name) => orUnavailable(readDeploymentChanges(bus, name), { found: [], unreadable: [] }),
+    deploymentRollouts: (name) =>
+      orUnavailable(readRollouts(bus, name, "deployment-rollout"), { found: [], unreadable: [] }),
+    withWorkloads: (rollouts) => rolloutsWithWorkloads(pastWorkloads, rollouts),
+    deploymentChanges: async (name) => {
+      const stored = await storedChanges(name);
+      return { ...stored, found: await changesWithWorkloads(pastWorkloads, stored.found) };
+    },
+    deploymentChangeOutlines: async (name) => {
+      const stored = await storedChanges(name);
+      return { ...stored, found: stored.found.map(outlineOf) };
+    },
     recordChange: async (kind, change) => {
       const { key, record, workloads } = storedChange(kind, change);
       const history = await bus.bucket(BUCKETS.taskHistory);

@@ -30,7 +30,7 @@ import {
   type RolloutHistoryRecord,
   rolloutHistoryRecord,
 } from "../../contracts/history/history_records.ts";
-import { storedDeploymentChange } from "../../contracts/history/history_workloads.ts";
+import { type StoredDeploymentChange, storedDeploymentChange } from "../../contracts/history/history_workloads.ts";
 import {
   DEPLOYMENT_STATUS_MAX_BYTES,
   DESIRED_STATE_MAX_BYTES,
@@ -47,13 +47,14 @@ import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/history/
 import { isReboot, taskAttempt } from "../../contracts/updater/reboot.ts";
 import { systemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import { taskHistoryRecord } from "../../contracts/tasks/task_run.ts";
+import { forEachConcurrently } from "../../lib/async.ts";
 import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
 import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { CLOCK_STEP_KEY, steppedAtMs } from "../liveness/clock_step.ts";
 import { readEntryContent } from "../deployments/entries.ts";
 import { getHeartbeat, listHeartbeats } from "./heartbeat_copies.ts";
-import { changesWithWorkloads, rolloutsWithWorkloads } from "../history/workloads.ts";
+import { DEVICE_READS_AT_ONCE, type DeviceRead, isCheaperOneByOne } from "./one_by_one.ts";
 import type { HeartbeatTime } from "../liveness/liveness.ts";
 import {
   decodeEntry,
@@ -74,10 +75,8 @@ import {
 import type { StagedKind } from "../ports/resource_store.ts";
 import { loadLeftOut, loadManifest, loadPlan } from "../tasks/plan.ts";
 
-/**
- * The maximum number of devices whose heartbeats are read one by one. For more, reading the whole bucket is cheaper.
- */
-export const HEARTBEATS_ONE_BY_ONE_MAX = 16;
+/** What reading one device's heartbeat costs. A request takes about as long as 4 KiB of a listing. */
+const ONE_HEARTBEAT: DeviceRead = { bucket: BUCKETS.deviceHeartbeat, alwaysUpTo: 16, costBytes: 4 * 1_024 };
 
 /** Decodes only the interval of a heartbeat. Decoding a fleet's heartbeats in full would take several times as long. */
 const announcedInterval = object({ intervalMs: optional(integer(1, HEARTBEAT_INTERVAL_MAX_MS)) });
@@ -101,21 +100,22 @@ export function decodeHeartbeatTime(heartbeat: BusEntry, mark: BusEntry | null):
 export async function readHeartbeatTimes(
   bus: Bus,
   ids: readonly string[],
+  space?: BucketSpace,
 ): Promise<Listing<Map<string, HeartbeatTime>>> {
   const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
   const mark = await getHeartbeat(bucket, CLOCK_STEP_KEY);
   const found = new Map<string, HeartbeatTime>();
-  if (ids.length > HEARTBEATS_ONE_BY_ONE_MAX) {
+  if (!await isCheaperOneByOne(space, ONE_HEARTBEAT, ids.length)) {
     await listHeartbeats(bucket, (entry) => {
       if (entry.key === CLOCK_STEP_KEY) return;
       if (entry.deleted) found.delete(entry.key);
       else found.set(entry.key, decodeHeartbeatTime(entry, mark));
     });
   } else {
-    for (const id of ids) {
+    await forEachConcurrently(ids, DEVICE_READS_AT_ONCE, async (id) => {
       const entry = await getHeartbeat(bucket, deviceKey(id));
       if (entry !== null) found.set(id, decodeHeartbeatTime(entry, mark));
-    }
+    });
   }
   return { found };
 }
@@ -277,16 +277,10 @@ export async function readRollouts(
   return { found, unreadable };
 }
 
-export async function readDeploymentRollouts(bus: Bus, name: string | undefined) {
-  const { found, unreadable } = await readRollouts(bus, name, "deployment-rollout");
-  return { found: await rolloutsWithWorkloads(await bus.bucket(BUCKETS.taskHistory), found), unreadable };
-}
-
-export async function readDeploymentChanges(bus: Bus, name: string) {
+export async function readStoredChanges(bus: Bus, name: string): Promise<History<StoredDeploymentChange>> {
   const specs = await readHistory(bus, historyFilter("deployment-change", name), storedDeploymentChange);
   const values = await readHistory(bus, historyFilter("deployment-values", name), deploymentChangeRecord);
-  const found = await changesWithWorkloads(await bus.bucket(BUCKETS.taskHistory), [...specs.found, ...values.found]);
-  return { found, unreadable: [...specs.unreadable, ...values.unreadable] };
+  return { found: [...specs.found, ...values.found], unreadable: [...specs.unreadable, ...values.unreadable] };
 }
 
 export async function readDeviceHistory(bus: Bus, deviceId: string) {

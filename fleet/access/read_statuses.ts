@@ -6,23 +6,24 @@
 import { BUCKETS, deploymentStatusFilter, deploymentStatusKey } from "../../contracts/buckets.ts";
 import { deploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { forEachConcurrently } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
-import type { Bus, BusEntry } from "../../lib/bus/port.ts";
+import type { BucketSpace, Bus, BusEntry } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { decodeEntry, type FleetAccess, type ReceivedStatus, reportedValue } from "../ports/fleet_access.ts";
+import { DEVICE_READS_AT_ONCE, type DeviceRead, isCheaperOneByOne } from "./one_by_one.ts";
 
-/**
- * The maximum number of devices whose statuses are read with a NATS consumer each. For more devices, one consumer for
- * the whole bucket is cheaper.
- */
-export const STATUSES_ONE_BY_ONE_MAX = 8;
+/** The most devices that get a watch each. More share one watch of the whole bucket. */
+const WATCHED_ONE_BY_ONE_MAX = 8;
+/** What reading one device's statuses costs. A consumer takes about as long as 32 KiB of a listing. */
+const ONE_DEVICE: DeviceRead = { bucket: BUCKETS.deploymentStatus, alwaysUpTo: 8, costBytes: 32 * 1_024 };
 /** The shortest and longest delay before a failed watch is reopened. */
 const WATCH_RETRY = { minMs: 1_000, maxMs: 30_000 };
 
 function filtersFor(ids: readonly string[] | undefined): string[] {
-  return ids !== undefined && ids.length <= STATUSES_ONE_BY_ONE_MAX ? ids.map(deploymentStatusFilter) : ["*.*"];
+  return ids !== undefined && ids.length <= WATCHED_ONE_BY_ONE_MAX ? ids.map(deploymentStatusFilter) : ["*.*"];
 }
 
 function deviceOf(key: string): string {
@@ -63,15 +64,15 @@ class Statuses {
   }
 }
 
-export async function readDeploymentStatuses(bus: Bus, ids: readonly string[]) {
+export async function readDeploymentStatuses(bus: Bus, space: BucketSpace | undefined, ids: readonly string[]) {
   const bucket = await bus.bucket(BUCKETS.deploymentStatus);
   const wanted = new Set(ids);
   const statuses = new Statuses();
-  for (const filter of filtersFor(ids)) {
-    await bucket.snapshot(filter, (entry) => {
+  const filters = await isCheaperOneByOne(space, ONE_DEVICE, ids.length) ? ids.map(deploymentStatusFilter) : ["*.*"];
+  await forEachConcurrently(filters, DEVICE_READS_AT_ONCE, (filter) =>
+    bucket.snapshot(filter, (entry) => {
       if (wanted.has(deviceOf(entry.key))) statuses.take(entry);
-    });
-  }
+    }));
   return { found: new Map(statuses.of(ids)) };
 }
 
@@ -81,6 +82,7 @@ export async function readDeploymentStatuses(bus: Bus, ids: readonly string[]) {
  */
 export function followDeploymentStatuses(
   bus: Bus,
+  space: BucketSpace | undefined,
   ids: readonly string[] | undefined,
   signal: AbortSignal,
 ): FleetAccess["deploymentStatuses"] {
@@ -90,7 +92,7 @@ export function followDeploymentStatuses(
     if (watches.every(({ informer }) => informer.isCurrent)) {
       return { found: new Map(watches.flatMap(({ statuses }) => statuses.of(wanted))) };
     }
-    const listing = await readDeploymentStatuses(bus, wanted);
+    const listing = await readDeploymentStatuses(bus, space, wanted);
     if (!hasStarted) watches.forEach(({ informer }) => void informer.run(signal));
     hasStarted = true;
     return listing;

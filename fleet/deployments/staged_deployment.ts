@@ -8,7 +8,7 @@ import { type DeviceEntry, workloadIdentity, workloadVersion } from "../../contr
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { DesiredDeployment, FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
+import { isStable, type RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import { memoize } from "../../lib/memoize.ts";
 import type { Change } from "../rollout/change.ts";
@@ -130,6 +130,18 @@ function deploymentTitle(spec: FleetDeployment["spec"], status: FleetDeployment[
 export function changedImagesOf({ resource: { spec }, stable }: StagedDeployment): string[] | undefined {
   const present = stable.findIndex(({ digest }) => digest === workloadVersion(spec.podmanV0));
   return changedImages(spec.podmanV0, stable[present + 1]?.podmanV0);
+}
+
+/**
+ * Whether the status says that the present spec is stable and has gone out to all its targets, with their latest
+ * secrets and labels. Other devices' entries and reports can then add nothing to an answer about one device.
+ *
+ * @param excused How many targets the caller knows to be still waiting
+ */
+export function hasGoneOut({ metadata, status }: FleetDeployment, excused = 0): boolean {
+  if (status?.observedGeneration !== metadata.generation) return false;
+  const { retained, rollout, valueChange, waiting = 0 } = status;
+  return isStable(rollout) && valueChange === undefined && retained === undefined && waiting <= excused;
 }
 
 export function isStableVersion(

@@ -140,6 +140,7 @@ export function aroundWrites(
     id: store.id,
     get: (...args) => store.get(...args),
     list: (...args) => store.list(...args),
+    names: (...args) => store.names(...args),
     changes: (...args) => store.changes(...args),
     watch: (...args) => store.watch(...args),
     replaceStatus: (...args) => store.replaceStatus(...args),
@@ -151,9 +152,9 @@ export function aroundWrites(
   };
 }
 
-type AnyChange = ChangeRecord<Spec> & Pick<DeploymentChangeRecord, "valueChange">;
+type AnyChange<S = unknown> = ChangeRecord<S> & Pick<DeploymentChangeRecord, "valueChange">;
 
-export interface ExplainedChange extends AnyChange {
+export interface ExplainedChange<S = Spec> extends AnyChange<S> {
   readonly action: "created" | "changed" | "deleted";
   /** The fields that changed. Empty unless `action` is `changed` and the previous spec is known. */
   readonly fields: readonly FieldChange[];
@@ -163,13 +164,13 @@ export interface ExplainedChange extends AnyChange {
  * Explains the changes recorded under one resource name, newest first. They are ordered by generation, because their
  * times come from several clocks.
  */
-export function explainChanges(records: readonly AnyChange[]): ExplainedChange[] {
+export function explainChanges<S = Spec>(records: readonly AnyChange<S>[]): ExplainedChange<S>[] {
   // A resource can be deleted and recreated under the same name, with a new UID. Order the UIDs by the times of their
   // spec changes. The time of a secret's change would mislead, because a secret can be older than its deployment.
   const isValue = (record: AnyChange) => Number(record.valueChange !== undefined);
   const byTime = records.toSorted((a, b) => isValue(a) - isValue(b) || Date.parse(a.at) - Date.parse(b.at));
   return [...Map.groupBy(byTime, ({ uid }) => uid).values()].map(sortChanges).flatMap((life) =>
-    life.map((record, index): ExplainedChange => {
+    life.map((record, index): ExplainedChange<S> => {
       if (record.valueChange !== undefined) return { ...record, action: "changed", fields: [] };
       const before = life.findLast(({ valueChange }, at) => at < index && valueChange === undefined);
       const { generation, previous = before?.spec, spec } = record;
@@ -183,7 +184,7 @@ export function explainChanges(records: readonly AnyChange[]): ExplainedChange[]
  * Sorts the changes of one resource, oldest first. A change to a secret is placed at the time when the secret was set,
  * even if the deployment began to use it only later.
  */
-function sortChanges(life: readonly AnyChange[]): AnyChange[] {
+function sortChanges<S>(life: readonly AnyChange<S>[]): AnyChange<S>[] {
   const edits = life.filter((record) => record.valueChange === undefined && !isDeletion(record));
   const positionOf = (record: AnyChange) => {
     if (isDeletion(record)) return Infinity;

@@ -69,7 +69,8 @@ async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promi
     await (resource.kind === "AgentRelease" ? fleet.rollouts(name) : fleet.deploymentRollouts(name));
   const records = found.filter((record) => record.uid === uid);
   const earlier = stableFromHistory(records, present).filter(({ version }) => version !== present);
-  return { found: earlier.map(rollbackTargetOf), problem };
+  const complete = resource.kind === "AgentRelease" ? earlier : await fleet.withWorkloads(earlier);
+  return { found: complete.map(rollbackTargetOf), problem };
 }
 
 /** Whether to suggest an undo to the user. Earlier versions are looked up only if the rollout has problems. */

@@ -20,7 +20,7 @@ import {
 import { type PodmanV0, podmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { forEachConcurrently } from "../../lib/async.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
-import { decodeEntry, reportedValue } from "../ports/fleet_access.ts";
+import { type ChangeOutline, decodeEntry, reportedValue } from "../ports/fleet_access.ts";
 
 /** The maximum number of workloads that are read in parallel to save round trips. Together they take at most 2 MiB. */
 const READ_CONCURRENCY = 16;
@@ -46,6 +46,29 @@ export async function readWorkloads(history: KvBucket, digests: readonly string[
   return found;
 }
 
+/** Reads workloads by digest, as {@link readWorkloads} does. */
+export type ReadWorkloads = (digests: readonly string[]) => Promise<ReadonlyMap<string, PodmanV0>>;
+
+/**
+ * Wraps `read` so that it downloads no workload that an earlier result still holds. A digest's workload never changes,
+ * so a history's rollouts and changes can share one download, and so can the refreshes of a page.
+ */
+export function sharingWorkloads(read: ReadWorkloads): ReadWorkloads {
+  const held = new Map<string, WeakRef<PodmanV0>>();
+  return async (digests) => {
+    const found = new Map<string, PodmanV0>();
+    for (const digest of digests) {
+      const workload = held.get(digest)?.deref();
+      if (workload !== undefined) found.set(digest, workload);
+    }
+    for (const [digest, workload] of await read(digests.filter((digest) => !found.has(digest)))) {
+      found.set(digest, workload);
+      held.set(digest, new WeakRef(workload));
+    }
+    return found;
+  };
+}
+
 /**
  * Strips the container specs from a rollout record before it is stored. They can be looked up by the record's
  * `version`.
@@ -55,15 +78,19 @@ export function withoutWorkload({ podmanV0: _workload, ...record }: RolloutHisto
 }
 
 export async function rolloutsWithWorkloads(
-  history: KvBucket,
+  read: ReadWorkloads,
   records: readonly RolloutHistoryRecord[],
 ): Promise<RolloutHistoryRecord[]> {
-  const workloads = await readWorkloads(history, records.flatMap((record) => record.podmanV0 ? [] : [record.version]));
+  const workloads = await read(records.flatMap((record) => record.podmanV0 ? [] : [record.version]));
   return records.map((record) => defined({ ...record, podmanV0: record.podmanV0 ?? workloads.get(record.version) }));
 }
 
 export function specReference({ podmanV0, ...settings }: FleetDeploymentSpec): SpecReference {
   return { ...settings, workload: workloadVersion(podmanV0) };
+}
+
+export function outlineOf({ previousRef, specRef, ...record }: StoredDeploymentChange): ChangeOutline {
+  return defined({ ...record, previous: record.previous ?? previousRef, spec: record.spec ?? specRef });
 }
 
 /**
@@ -72,11 +99,11 @@ export function specReference({ podmanV0, ...settings }: FleetDeploymentSpec): S
  * left out. The change is then shown without details.
  */
 export async function changesWithWorkloads(
-  history: KvBucket,
+  read: ReadWorkloads,
   records: readonly StoredDeploymentChange[],
 ): Promise<DeploymentChangeRecord[]> {
   const references = records.flatMap(({ previousRef, specRef }) => [previousRef, specRef]);
-  const workloads = await readWorkloads(history, references.flatMap((reference) => reference?.workload ?? []));
+  const workloads = await read(references.flatMap((reference) => reference?.workload ?? []));
   const specOf = (reference: SpecReference | undefined): FleetDeploymentSpec | undefined => {
     if (reference === undefined) return undefined;
     const { allowedGroups, targetSelector, workload, ...settings } = reference;

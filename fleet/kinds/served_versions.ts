@@ -35,7 +35,8 @@ export async function readSkippedVersion(
   const skipped = rolloutsBetween(destination, versionOf(spec), own).filter(({ current }) => current > 0);
   if (skipped.length === 0) return { found: undefined, problem };
   const targets = (await readDevices()).filter((device) => isTarget(resource, device));
-  return { found: findServed(skipped, targets, fleet.nowMs()), problem };
+  const served = findServed(skipped, targets, fleet.nowMs());
+  return { found: served && (await STAGED[kind].withContent(fleet, [served]))[0], problem };
 }
 
 /**

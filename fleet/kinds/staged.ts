@@ -30,7 +30,10 @@ interface StagedDefinition {
   readonly attemptNoun: "upgrade" | "change";
   /** The resource name that examples in help texts use. */
   readonly exampleName: string;
+  /** Reads the rollout history, newest first. A deployment's records may lack their workloads. */
   rollouts(fleet: FleetAccess, name?: string): Promise<History<RolloutHistoryRecord>>;
+  /** Adds to these rollouts whatever they lack of the content that they have rolled out. */
+  withContent(fleet: FleetAccess, rollouts: readonly RolloutHistoryRecord[]): Promise<readonly RolloutHistoryRecord[]>;
   changes(fleet: FleetAccess, name: string): Promise<History<ChangeRecord<StagedResource["spec"]>>>;
 }
 
@@ -41,6 +44,7 @@ export const STAGED: Readonly<Record<StagedKind, StagedDefinition>> = {
     attemptNoun: "upgrade",
     exampleName: "agent",
     rollouts: (fleet, name) => fleet.rollouts(name),
+    withContent: (_fleet, rollouts) => Promise.resolve(rollouts),
     changes: (fleet, name) => fleet.releaseChanges(name),
   },
   FleetDeployment: {
@@ -49,9 +53,20 @@ export const STAGED: Readonly<Record<StagedKind, StagedDefinition>> = {
     attemptNoun: "change",
     exampleName: "web",
     rollouts: (fleet, name) => fleet.deploymentRollouts(name),
+    withContent: (fleet, rollouts) => fleet.withWorkloads(rollouts),
     changes: (fleet, name) => fleet.deploymentChanges(name),
   },
 };
+
+/** Reads the rollout history with the content of every rollout, as the table of a history shows it. */
+export async function readRolloutsInFull(
+  kind: StagedKind,
+  fleet: FleetAccess,
+  name?: string,
+): Promise<History<RolloutHistoryRecord>> {
+  const history = await STAGED[kind].rollouts(fleet, name);
+  return { ...history, found: await STAGED[kind].withContent(fleet, history.found) };
+}
 
 export function isStaged(resource: ResourceOf[keyof ResourceOf]): resource is StagedResource {
   return resource.kind in STAGED;

@@ -9,7 +9,11 @@ import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
 import type { DeviceInfo, Heartbeat } from "../../contracts/devices/device.ts";
 import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
-import type { DeploymentStatus, DesiredEntry } from "../../contracts/deployments/fleet_deployment.ts";
+import type {
+  DeploymentStatus,
+  DesiredEntry,
+  FleetDeploymentSpec,
+} from "../../contracts/deployments/fleet_deployment.ts";
 import type {
   ChangeRecord,
   DeploymentChangeRecord,
@@ -136,6 +140,11 @@ export interface History<T> extends Listing<readonly T[]> {
   /** The keys of unreadable records. */
   readonly unreadable: readonly string[];
 }
+
+/** A recorded change of a deployment, whose specs lack their workloads. */
+export type ChangeOutline =
+  & ChangeRecord<Omit<FleetDeploymentSpec, "podmanV0">>
+  & Pick<DeploymentChangeRecord, "valueChange">;
 
 export type TaskHistory = History<TaskHistoryRecord>;
 
@@ -275,10 +284,17 @@ export interface FleetAccess {
    * versions store none), or if the list cannot be read, in which case `problem` says why.
    */
   stableVersions(kind: StagedKind, name: string, uid: string): Promise<Listing<readonly StableVersion[] | undefined>>;
-  /** Reads a deployment's rollout history, newest first. Omit `name` to read all deployments. */
+  /**
+   * Reads a deployment's rollout history, newest first. Omit `name` to read all deployments. The records may lack their
+   * workloads, which {@link withWorkloads} adds.
+   */
   deploymentRollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
+  /** Adds its workload to each of a deployment's rollouts, if the history has kept it. Each one costs a request. */
+  withWorkloads(rollouts: readonly RolloutHistoryRecord[]): Promise<readonly RolloutHistoryRecord[]>;
   /** Reads the recorded changes of a deployment's spec, secrets and labels, in no particular order. */
   deploymentChanges(name: string): Promise<History<DeploymentChangeRecord>>;
+  /** Works like {@link deploymentChanges}, but leaves out the workloads, which make up most of a history. */
+  deploymentChangeOutlines(name: string): Promise<History<ChangeOutline>>;
   /**
    * Records a change in the history. Replaces the operator's record of the same change, which has no author. Unlike the
    * read methods of this interface, it throws on failure.

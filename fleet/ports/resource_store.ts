@@ -132,6 +132,8 @@ export interface ResourceStore {
    * to the store's `onMalformed` callback.
    */
   list<K extends ResourceKind>(kind: K, onSkipped?: (change: MalformedChange<K>) => void): Promise<ResourceOf[K][]>;
+  /** Lists the sorted names of all resources of a kind, even unreadable ones, without downloading the resources. */
+  names(kind: ResourceKind): Promise<string[]>;
   /**
    * Lets the caller catch up when its watch lags. Calls `onEvent` for each change that the watch has not delivered yet.
    * After applying these events, the caller's data is at least as new as the store was at the time of the call. A

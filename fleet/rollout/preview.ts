@@ -25,6 +25,8 @@ export interface RolloutPreview {
   readonly waitingFor: Awaited[] | undefined;
 }
 
+type GivenFacts = Pick<RolloutFacts, "change" | "targets" | "others" | "nowMs">;
+
 /**
  * Simulates the rollout until it can make no more progress, and returns which devices would start.
  *
@@ -32,10 +34,9 @@ export interface RolloutPreview {
  */
 export function previewRollout(
   stored: RolloutRecord | undefined,
-  given: Pick<RolloutFacts, "change" | "targets" | "others" | "nowMs">,
+  given: GivenFacts,
 ): RolloutPreview {
-  const changesOn = assumedChanges(stored, given);
-  const facts = { ...given, overdueMs: overdueAfterMs(HEARTBEAT_INTERVAL_MS), retirement: () => undefined, changesOn };
+  const facts = previewFacts(stored, given);
   let record = currentRollout(stored, facts);
   // Repeat until nothing changes, because one step can enable another: filling a wave can let the next wave start.
   for (let steps = 0; steps < STEPS_MAX; steps++) {
@@ -45,6 +46,20 @@ export function previewRollout(
     record = nextRollout({ ...before, doubtedAt: new Date(0).toISOString() }, facts);
     if (sameJson(record, before)) break;
   }
+  return outcomeOf(record, facts);
+}
+
+/** Returns which of some devices would start in a rollout that is over, and that they therefore cannot move. */
+export function previewAfterRollout(record: RolloutRecord, given: GivenFacts): RolloutPreview {
+  return outcomeOf(record, previewFacts(record, given));
+}
+
+function previewFacts(stored: RolloutRecord | undefined, given: GivenFacts): RolloutFacts {
+  const changesOn = assumedChanges(stored, given);
+  return { ...given, overdueMs: overdueAfterMs(HEARTBEAT_INTERVAL_MS), retirement: () => undefined, changesOn };
+}
+
+function outcomeOf(record: RolloutRecord, facts: RolloutFacts): RolloutPreview {
   const due = facts.targets.entries().filter(([, { stage }]) => stage === "due");
   const gates = new Map(due.map(([id, target]) => [id, gateOf(record, facts.change.settings, id, target)]));
   return { record, gates, waitingFor: waitingFor(record, facts) };

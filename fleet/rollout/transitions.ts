@@ -111,7 +111,8 @@ function canStart({ hold }: RolloutRecord, { awaitsLabels, change, targets }: Ro
   return hasTargets && hold === undefined && !change.settings.paused && !awaitsLabels;
 }
 
-function isCalm({ awaitsOverdue, dying, hold }: RolloutRecord): boolean {
+/** Whether nothing holds the rollout, or is about to. */
+export function isCalm({ awaitsOverdue, dying, hold }: RolloutRecord): boolean {
   return hold === undefined && dying === undefined && !awaitsOverdue;
 }
 

@@ -78,8 +78,7 @@ export class FleetView {
   /** When each paused release or deployment was paused, by UID, if its history says so. */
   pausedAt: ReadonlyMap<string, string> = new Map();
   /**
-   * The rollouts that were held because devices went offline or kept crashing, newest first, including those of deleted
-   * resources.
+   * The past rollouts that have left devices offline or crashing, newest first, including those of deleted resources.
    */
   harmfulRollouts: readonly (HarmfulRollout & { readonly changedImages?: readonly string[] | undefined })[] = [];
 

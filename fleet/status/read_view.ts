@@ -4,11 +4,14 @@
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import { OPERATOR_HEARTBEAT_MS } from "../../contracts/core/limits.ts";
 import { workloadIdentity } from "../../contracts/deployments/deployment_rollout.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { deviceFault, isUnhealthy } from "../deployments/health.ts";
+import { readPastWorkload } from "../deployments/past_workload.ts";
 import { deploymentOutcome, foundReport } from "../deployments/reports.ts";
 import { deviceProblems, hasDeviceHoldCondition, isSymptom } from "../devices/health/health.ts";
 import { overdueLiveness, staleAtMs } from "../liveness/liveness.ts";
@@ -16,8 +19,6 @@ import { isReportOutdated } from "../devices/description/sections.ts";
 import { type FleetAccess } from "../ports/fleet_access.ts";
 import { explainChanges } from "../history/changes.ts";
 import { mayBeAtFault, offersUndo } from "../history/rollback_targets.ts";
-import { STAGED } from "../kinds/staged.ts";
-import { imagesChangedBy } from "../rollout/changed_images.ts";
 import { lateFromMs } from "../tasks/run_record.ts";
 import { readChangesOfSample } from "./change_sample.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
@@ -26,17 +27,31 @@ import { DEPLOYMENT_STUCK_AFTER_MS } from "./obstacle_findings.ts";
 import { talliedDeployments } from "./rollout_findings.ts";
 import { RunTally } from "./run_tally.ts";
 import { reportedRuns } from "./task_findings.ts";
+import { unrecoveredDevices } from "./unrecovered_devices.ts";
 
 const OFFLINE_ONE_BY_ONE_MAX = 50;
 
 /** The result of a `read…` function in this module: an error message if the read failed, otherwise undefined. */
 type Problem = Promise<string | undefined>;
 
-/**
- * Reads all the data for a status report. `unchecked` describes the reads that failed, so the report can warn that it
- * is incomplete.
- */
-export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetView; unchecked: string[] }> {
+export interface FleetReading {
+  readonly view: FleetView;
+  /** Describes the reads that failed, so that the report can warn that it is incomplete. */
+  readonly unchecked: readonly string[];
+}
+
+/** Reads all the data for a status report. */
+export async function readFleetView(fleet: FleetAccess): Promise<FleetReading> {
+  return await withImages(await readAllButImages(fleet), fleet);
+}
+
+/** Adds the findings about images to a reading. They take every report of every device, and are never urgent. */
+export async function withImages({ unchecked, view }: FleetReading, fleet: FleetAccess): Promise<FleetReading> {
+  return { view, unchecked: distinctProblems([...unchecked, await readImages(view, fleet)]) };
+}
+
+/** Reads the data for all findings but those about images, which is enough to tell whether anything is urgent. */
+export async function readAllButImages(fleet: FleetAccess): Promise<FleetReading> {
   const { store } = fleet;
   const view = new FleetView();
   view.store = store.id;
@@ -55,7 +70,6 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
     await readOverdueWork(view, fleet, listedAtMs),
     await readControlPlaneState(view, fleet),
     await readHarmfulRollouts(view, fleet),
-    await readImages(view, fleet),
   ];
   await readUndoable(view, fleet);
   await readPauses(view, fleet);
@@ -70,7 +84,11 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
     problems.push(await readDeploymentTally(view, fleet, uid));
   }
   problems.push(await readChangesOfSample(view, fleet));
-  return { view, unchecked: [...new Set(problems)].filter((problem) => problem !== undefined) };
+  return { view, unchecked: distinctProblems(problems) };
+}
+
+function distinctProblems(problems: readonly (string | undefined)[]): string[] {
+  return [...new Set(problems)].filter((problem) => problem !== undefined);
 }
 
 /**
@@ -114,8 +132,9 @@ export async function readPauses(view: FleetView, fleet: FleetAccess): Promise<u
   const pausedAt = new Map<string, string>();
   for (const { kind, metadata: { name, uid }, spec } of [...view.releases.values(), ...view.deployments.values()]) {
     if (!spec.paused) continue;
-    const changes = explainChanges((await STAGED[kind].changes(fleet, name)).found);
-    const last = changes.find(({ action, fields }) =>
+    const { found } =
+      await (kind === "AgentRelease" ? fleet.releaseChanges(name) : fleet.deploymentChangeOutlines(name));
+    const last = explainChanges<{ readonly paused?: boolean }>(found).find(({ action, fields }) =>
       action === "created" || fields.some(({ path }) => path === "spec.paused")
     );
     if (last?.uid === uid && last.spec?.paused) pausedAt.set(uid, last.at);
@@ -126,11 +145,16 @@ export async function readPauses(view: FleetView, fleet: FleetAccess): Promise<u
 export async function readHarmfulRollouts(view: FleetView, fleet: FleetAccess): Problem {
   if (view.counts.states.offline + view.counts.withProblem("AgentsRestarting") === 0) return undefined;
   const [releases, deployments] = [await fleet.rollouts(), await fleet.deploymentRollouts()];
+  const hasLeftDevicesDown = (record: RolloutHistoryRecord) =>
+    unrecoveredDevices(record, (id) => view.devices.get(id), fleet.nowMs()).length > 0;
+  const ofDeployments = deployments.found.filter(hasLeftDevicesDown).map(async (record) => {
+    const { changedImages, podmanV0 } = await readPastWorkload(record, deployments.found, fleet);
+    return { kind: "FleetDeployment" as const, record: defined({ ...record, podmanV0 }), changedImages };
+  });
   view.harmfulRollouts = [
-    ...releases.found.map((record) => ({ kind: "AgentRelease" as const, record })),
-    ...deployments.found.map((record) => ({ kind: "FleetDeployment" as const, record })),
-  ].filter(({ record }) => record.died !== undefined)
-    .map((harmful) => ({ ...harmful, changedImages: imagesChangedBy(harmful.record, deployments.found) }));
+    ...releases.found.filter(hasLeftDevicesDown).map((record) => ({ kind: "AgentRelease" as const, record })),
+    ...await Promise.all(ofDeployments),
+  ];
   return releases.problem ?? deployments.problem;
 }
 

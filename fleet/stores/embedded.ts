@@ -98,6 +98,11 @@ export class EmbeddedStore implements ResourceStore {
     return resources.sort((a, b) => a.metadata.name < b.metadata.name ? -1 : 1);
   }
 
+  async names(kind: ResourceKind): Promise<string[]> {
+    const entries = await snapshotMap(this.#bucket.withoutValues?.() ?? this.#bucket, kindFilter(kind));
+    return Array.from(entries.keys(), (key) => nameOfKey(kind, key)).sort();
+  }
+
   async changes<K extends ResourceKind>(
     kind: K,
     { notOlderThan, since }: ChangesSpan,

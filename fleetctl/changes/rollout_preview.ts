@@ -12,7 +12,7 @@ import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { hasFailedByChange, type Silence, silenceOf } from "../../fleet/rollout/target.ts";
-import { previewRollout, type RolloutPreview } from "../../fleet/rollout/preview.ts";
+import { previewAfterRollout, previewRollout, type RolloutPreview } from "../../fleet/rollout/preview.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
@@ -94,11 +94,14 @@ export function forecastRollouts(
     const { kind, metadata: { name } } = resource;
     const [source, was] = [sources.get(keyOf(resource)), former.get(keyOf(resource))];
     if (source === undefined) continue;
-    let isShown = isEdited(was, resource) || itemized.some((item) => item.kind === kind && item.name === name);
+    let isShown = source.latecomers !== undefined || isEdited(was, resource) ||
+      itemized.some((item) => item.kind === kind && item.name === name);
     const targets = new Map<string, PredictedTarget>();
     const others: Silence[] = [];
     const targetOf = targetsOf(resource, source, nowMs);
+    const { latecomers } = source;
     for (const change of changes) {
+      if (latecomers?.has(change.device.metadata.name) === false) continue;
       const target = targetOf(change);
       const { metadata, metadata: { name: id }, status } = change.device;
       if (target === undefined) {
@@ -109,7 +112,8 @@ export function forecastRollouts(
       isShown ||= change.isEdited || (kind === "AgentRelease" && change.was?.release !== name);
     }
     const { change, part, record, targets: own } = rolloutToPredict(resource, source, targets);
-    const preview = previewRollout(record, { change, targets: own, nowMs, others: () => others });
+    const facts = { change, targets: own, nowMs, others: () => others };
+    const preview = latecomers && record ? previewAfterRollout(record, facts) : previewRollout(record, facts);
     const start = startOf(resource, own, preview, windowPreview(resource, own, preview.record, nowMs));
     courses.set(keyOf(resource), {
       start,

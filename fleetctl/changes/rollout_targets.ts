@@ -3,14 +3,16 @@
  *
  * @module
  */
-import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
+import { isStable, type RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { StableVersion } from "../../contracts/history/stable_versions.ts";
+import { DEVICE_READS_AT_ONCE } from "../../fleet/access/one_by_one.ts";
 import { foundReport } from "../../fleet/deployments/reports.ts";
 import {
   deploymentChange,
+  hasGoneOut,
   type Part,
   type StagedDeployment,
   workloadGenerationOf,
@@ -18,7 +20,12 @@ import {
 import { valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { bootMark, processNumber } from "../../fleet/devices/vitals.ts";
-import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/ports/fleet_access.ts";
+import {
+  type DeploymentListing,
+  type DeploymentOnDevice,
+  type FleetAccess,
+  reportedValue,
+} from "../../fleet/ports/fleet_access.ts";
 import { versionOf } from "../../fleet/history/content.ts";
 import { changeOf, isStaged } from "../../fleet/kinds/staged.ts";
 import { grantedGroups, isPlacedOn } from "../../fleet/resources/placement.ts";
@@ -26,11 +33,15 @@ import { type DeviceView, releaseVersion, rolloutTargetOf } from "../../fleet/re
 import type { StagedResource } from "../../fleet/ports/resource_store.ts";
 import type { Change } from "../../fleet/rollout/change.ts";
 import { isRolloutOf } from "../../fleet/rollout/rollout.ts";
-import type { Target } from "../../fleet/rollout/target.ts";
+import { isPastWaves } from "../../fleet/rollout/gate.ts";
+import { cohortName, type Target } from "../../fleet/rollout/target.ts";
+import { isCalm } from "../../fleet/rollout/transitions.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import type { SecretCatalog } from "../../fleet/secrets/catalog.ts";
-import { namedBy, sourceOf } from "../../fleet/secrets/device_values.ts";
+import { memberOf, namedBy, sourceOf } from "../../fleet/secrets/device_values.ts";
 import { recoverInWindow, standingInWindow, type WindowStanding } from "../../fleet/windows/waiting.ts";
+import { forEachConcurrently } from "../../lib/async.ts";
+import { memoize } from "../../lib/memoize.ts";
 import type { OutlookChange } from "./outlook.ts";
 import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
 import { readCatalog } from "./unset_secrets.ts";
@@ -51,9 +62,17 @@ export interface RolloutSource {
    * no secrets or labels, or if the user lacks permission to read the catalog.
    */
   readonly values?: { readonly catalog: SecretCatalog; readonly record: RolloutRecord | undefined } | undefined;
+  /**
+   * Set if the rollout is over, and the change cannot move it. Only these devices may still need the workload, and
+   * `entries` has no others.
+   */
+  readonly latecomers?: ReadonlySet<string> | undefined;
 }
 
 type Vitals = Pick<DeviceView, "heartbeatAtMs" | "process" | "intent">;
+
+/** Devices are read one by one up to this number, or up to this share of the targets if that is more. */
+const ONE_BY_ONE_MAX = { devices: 16, share: 0.1 };
 
 const NO_SOURCE: RolloutSource = { record: undefined, entries: new Map(), stable: [], vitals: new Map() };
 
@@ -73,42 +92,123 @@ export async function readRolloutSources(
 ): Promise<RolloutSources> {
   const former = new Map(before.map((resource) => [keyOf(resource), resource]));
   const formerDevices = byName(ofKind(before, "Device"));
-  const edited = ofKind(after, "Device").filter((device) => isEdited(formerDevices.get(device.metadata.name), device));
+  const devices = ofKind(after, "Device");
+  const edited = devices.filter((device) => isEdited(formerDevices.get(device.metadata.name), device));
   // Editing one release can move its devices to any other release, so all releases then count as affected.
   const specs = (state: FleetState) => ofKind(state, "AgentRelease").map(({ spec }) => spec);
   const areReleasesEdited = !sameJson(specs(before), specs(after));
   const sources = new Map<string, RolloutSource>();
+  const readDevice = memoize((device: Device) => fleet.deployments({ deviceId: device.metadata.name }));
   for (const resource of after.filter(isStaged)) {
     const key = keyOf(resource);
-    const isAffected = named.includes(key) || isEdited(former.get(key), resource) ||
-      (resource.kind === "AgentRelease" && areReleasesEdited) || edited.some((device) => isPlacedOn(resource, device));
-    if (!isAffected) continue;
+    const isChanged = named.includes(key) || isEdited(former.get(key), resource) ||
+      (resource.kind === "AgentRelease" && areReleasesEdited);
+    const edits = edited.filter((device) => isPlacedOn(resource, device))
+      .map((device) => ({ was: formerDevices.get(device.metadata.name), device }));
+    if (!isChanged && edits.length === 0) continue;
     // A new resource has no UID, and no rollout state to read. An imported resource is different: it keeps its original
     // UID, which devices already know.
     const isNew = resourceIdentity(resource.metadata).uid === "";
-    sources.set(key, isNew ? NO_SOURCE : await readSource(fleet, resource));
+    sources.set(
+      key,
+      isNew ? NO_SOURCE : await readSource(fleet, resource, isChanged ? undefined : { devices, edits, readDevice }),
+    );
   }
   return sources;
 }
 
-async function readSource(fleet: FleetAccess, resource: StagedResource): Promise<RolloutSource> {
+/** An edit of a device that is a target afterwards. `was` is undefined for a new device. */
+interface TargetEdit {
+  readonly was: Device | undefined;
+  readonly device: Device;
+}
+
+/** A change that leaves a resource as it is, and edits some of its targets. */
+interface TargetEdits {
+  /** All devices, as they are afterwards. */
+  readonly devices: readonly Device[];
+  readonly edits: readonly TargetEdit[];
+  readonly readDevice: (device: Device) => Promise<DeploymentListing>;
+}
+
+/**
+ * Finds the devices that may still need a deployment whose rollout is over: its new targets, and those that are away.
+ * Returns undefined if the prediction needs all targets, because a rollout is under way, the edits start one, or a new
+ * target would have to wait for other devices.
+ */
+function latecomersOf(
+  deployment: FleetDeployment,
+  record: RolloutRecord | undefined,
+  { devices, edits }: TargetEdits,
+  nowMs: number,
+): Device[] | undefined {
+  const { spec, status: { pending = 0, targets = 0, window } = {} } = deployment;
+  if (record === undefined || !isRolloutOf(deploymentChange(deployment), record)) return undefined;
+  if (!hasGoneOut(deployment) || window !== undefined || !isStable(record) || !isCalm(record)) return undefined;
+  const wasTarget = ({ was }: TargetEdit) => was !== undefined && isPlacedOn(deployment, was);
+  if (edits.some((edit) => wasTarget(edit) && mayChangeValues(deployment, edit))) return undefined;
+  const startsAtOnce = ({ status }: Device) => {
+    const cohort = record.cohorts?.find(({ name }) => name === cohortName(status?.arch));
+    return spec.maxInFlight === undefined && cohort !== undefined && isPastWaves(record, cohort.name);
+  };
+  const added = edits.filter((edit) => !wasTarget(edit)).map(({ device }) => device);
+  if (!added.every(startsAtOnce)) return undefined;
+  const isAway = (device: Device) => device.status?.liveness !== "Online" || isOnHold(device, nowMs);
+  const away = pending === 0 ? [] : devices.filter((device) => isAway(device) && isPlacedOn(deployment, device));
+  const latecomers = [...new Set([...added, ...away])];
+  return latecomers.length <= Math.max(ONE_BY_ONE_MAX.devices, ONE_BY_ONE_MAX.share * targets) ? latecomers : undefined;
+}
+
+/** Whether an edit changes a label that the containers get, or the groups whose secrets they get. */
+function mayChangeValues({ spec }: FleetDeployment, { device, was }: TargetEdit): boolean {
+  const { labels, secrets } = namedBy(spec.podmanV0);
+  return labels.some((key) => memberOf(was?.metadata.labels, key) !== memberOf(device.metadata.labels, key)) ||
+    (secrets.length > 0 && !sameJson(was?.spec.groups, device.spec.groups));
+}
+
+/** @param onlyTargets Set if the resource itself does not change */
+async function readSource(
+  fleet: FleetAccess,
+  resource: StagedResource,
+  onlyTargets: TargetEdits | undefined,
+): Promise<RolloutSource> {
   const { kind, metadata } = resource;
   const record = reportedValue(await fleet.rolloutRecord(kind, metadata.name));
   const deploymentId = resourceIdentity(metadata).uid;
-  const entries = kind === "FleetDeployment" ? (await fleet.deployments({ deploymentId })).found : [];
+  const latecomers = onlyTargets && kind === "FleetDeployment"
+    ? latecomersOf(resource, record, onlyTargets, fleet.nowMs())
+    : undefined;
+  if (latecomers?.length === 0) return { ...NO_SOURCE, record, latecomers: new Set() };
   const stable = (await fleet.stableVersions(kind, metadata.name, deploymentId)).found ?? [];
   const values = resource.kind === "FleetDeployment" ? await readValues(fleet, resource) : undefined;
-  const soaking = [record, values?.record]
+  if (onlyTargets && latecomers) {
+    const found: DeploymentOnDevice[] = [];
+    await forEachConcurrently(latecomers, DEVICE_READS_AT_ONCE, async (device) => {
+      found.push(...(await onlyTargets.readDevice(device)).found.filter((one) => one.deploymentId === deploymentId));
+    });
+    const ids = new Set(latecomers.map(({ metadata }) => metadata.name));
+    return { ...NO_SOURCE, record, stable, values, entries: byDevice(found), latecomers: ids };
+  }
+  const entries = byDevice(kind === "FleetDeployment" ? (await fleet.deployments({ deploymentId })).found : []);
+  const ids = watchedDevices(resource, record, values?.record);
+  const vitals = await Promise.all(Array.from(ids, async (id) => [id, await readVitals(fleet, id)] as const));
+  return { record, stable, entries, vitals: new Map(vitals), values };
+}
+
+function byDevice(entries: readonly DeploymentOnDevice[]): RolloutSource["entries"] {
+  return new Map(entries.map((entry) => [entry.deviceId, entry]));
+}
+
+/** The devices that are in their soak, or that a stuck wave is waiting for. */
+function watchedDevices({ kind }: StagedResource, record?: RolloutRecord, ofValues?: RolloutRecord): Set<string> {
+  const soaking = [record, ofValues]
     .flatMap((one) => [...one?.members ?? [], ...one?.cohorts?.flatMap(({ soaks }) => soaks) ?? []])
     .filter(({ soak }) => soak !== undefined);
   const stuck = kind === "AgentRelease" && record?.hold?.reason === "WaveStuck" ? record.cohorts ?? [] : [];
-  const ids = new Set([
+  return new Set([
     ...soaking.map(({ id }) => id),
     ...stuck.flatMap(({ offered, started }) => [...offered, ...started]),
   ]);
-  const vitals = await Promise.all(Array.from(ids, async (id) => [id, await readVitals(fleet, id)] as const));
-  const byDevice = new Map(entries.map((entry) => [entry.deviceId, entry]));
-  return { record, stable, entries: byDevice, vitals: new Map(vitals), values };
 }
 
 async function readValues(fleet: FleetAccess, { metadata, spec }: FleetDeployment): Promise<RolloutSource["values"]> {

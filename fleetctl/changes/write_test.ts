@@ -13,6 +13,7 @@ function contended(store: ResourceStore, times: number): ResourceStore {
   return {
     id: store.id,
     list: (kind) => store.list(kind),
+    names: (kind) => store.names(kind),
     changes: (kind, span, onEvent) => store.changes(kind, span, onEvent),
     get: (kind, name) => store.get(kind, name),
     create: (kind, input) => store.create(kind, input),

@@ -8,7 +8,7 @@ import { isFleetError } from "../../contracts/core/errors.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { History } from "../../fleet/ports/fleet_access.ts";
-import { STAGED } from "../../fleet/kinds/staged.ts";
+import { readRolloutsInFull, STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind } from "../../fleet/ports/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
 import { withLabelAuthors } from "../../fleet/history/label_authors.ts";
@@ -63,10 +63,9 @@ async function rolloutHistoryCommand(
   context: CommandContext,
 ): Promise<ExitCode> {
   const { fleet, terminal } = context;
-  const [changes, rollouts] = await Promise.all([
-    STAGED[kind].changes(fleet, name).then((changes) => withLabelAuthors(changes, fleet)),
-    STAGED[kind].rollouts(fleet, name),
-  ]);
+  // Read these one after the other, so that the rollouts reuse the workloads of the changes.
+  const changes = await withLabelAuthors(await STAGED[kind].changes(fleet, name), fleet);
+  const rollouts = await readRolloutsInFull(kind, fleet, name);
   const restarts = kind === "FleetDeployment" ? await fleet.restarts({ deployment: name }) : undefined;
   const exitCode = await checkRecords(kind, name, [changes, rollouts, ...restarts ? [restarts] : []], context);
   if (exitCode !== EXIT.ok) return exitCode;

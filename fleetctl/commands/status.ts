@@ -8,7 +8,7 @@ import { type Block, numberColumn, section, tableBlock } from "../../fleet/displ
 import { age, counted, instantWithAge } from "../../fleet/display/format.ts";
 import { waitingText } from "../../fleet/display/waiting_text.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
-import { readFleetView } from "../../fleet/status/read_view.ts";
+import { readAllButImages, withImages } from "../../fleet/status/read_view.ts";
 import { headline, IF_IT_HAD_DEVICES, statesText, type StatusReport, statusReport } from "../../fleet/status/report.ts";
 import { printable, printableJson, redactedJson } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -44,12 +44,18 @@ async function statusCommand(
   { output, quiet }: StatusOptions,
   { fleet, malformed = new Map(), terminal }: CommandContext,
 ): Promise<ExitCode> {
-  const read = () => readFleetView(fleet);
-  const { unchecked, view } = await (quiet ? read() : withProgress(terminal, "reading the fleet", read));
-  for (const [name, problem] of malformed) view.unreadable.set(name, problem);
+  const read = async () => {
+    const reading = await readAllButImages(fleet);
+    for (const [name, problem] of malformed) reading.view.unreadable.set(name, problem);
+    const willPrint = !quiet || isUrgent(statusReport(reading.view, fleet.nowMs()));
+    return willPrint ? await withImages(reading, fleet) : undefined;
+  };
+  const reading = await (quiet ? read() : withProgress(terminal, "reading the fleet", read));
+  if (reading === undefined) return EXIT.ok;
+  const { unchecked, view } = reading;
   const hasGaps = unchecked.length > 0 || malformed.size > 0 || fleet.isStoreUnused === true;
   const report = statusReport(view, fleet.nowMs());
-  const urgent = report.findings.some((finding) => finding.urgent);
+  const urgent = isUrgent(report);
   if (quiet && !urgent) return EXIT.ok;
   for (const problem of unchecked) await note(terminal, `warning: the report may be incomplete: ${problem}`);
   const isPipe = terminal.width === null;
@@ -60,6 +66,10 @@ async function statusCommand(
       : render({ ...report, findings }, hasGaps, terminal),
   );
   return urgent ? EXIT.urgent : EXIT.ok;
+}
+
+function isUrgent({ findings }: StatusReport): boolean {
+  return findings.some(({ urgent }) => urgent);
 }
 
 function render(report: StatusReport, hasGaps: boolean, layout: Layout): string {

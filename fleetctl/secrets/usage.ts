@@ -12,12 +12,16 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import type { SecretRef } from "../../contracts/history/stored_secret.ts";
 import { areLatestValues } from "../../fleet/deployments/recovery.ts";
 import { foundReport, hasAnswered, type Report } from "../../fleet/deployments/reports.ts";
+import { deploymentChange, hasGoneOut } from "../../fleet/deployments/staged_deployment.ts";
+import { isOnHold } from "../../fleet/devices/holds.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
-import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
+import type { DeploymentOnDevice, FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import { grantedGroups, isPlacedOn } from "../../fleet/resources/placement.ts";
 import { type KnownSecret, SecretCatalog } from "../../fleet/secrets/catalog.ts";
 import { latestValues, memberOf, namedBy, sourceOf, takesSecrets } from "../../fleet/secrets/device_values.ts";
 import { byName } from "../changes/plan.ts";
+
+type NamedSecret = Pick<SecretRef, "name" | "type">;
 
 /** One deployment on one device. */
 interface Use {
@@ -44,40 +48,71 @@ interface Usage {
   readonly reported: readonly ReportedUse[];
 }
 
+/** The most devices on hold whose entries are read one by one. For more, all deployments are read. */
+const HELD_ONE_BY_ONE_MAX = 50;
+
 /**
- * Reads each deployment on each device, with its desired state or else its report.
+ * Reads the uses of some secrets and logins: each deployment on each device, with its desired state or else its report.
+ * Uses of other secrets may be left out.
  *
  * @param deviceId If given, only this device is read
  */
-export async function readUsage(fleet: FleetAccess, deviceId?: string): Promise<Usage> {
+export async function readUsage(fleet: FleetAccess, wanted: readonly NamedSecret[], deviceId?: string): Promise<Usage> {
   const { store } = fleet;
   const listed = deviceId === undefined ? await store.list("Device") : [await store.get("Device", deviceId)];
   const devices = byName(listed.filter((device) => device !== null));
   const deployments = new Map(
     (await store.list("FleetDeployment")).map((one) => [resourceIdentity(one.metadata).uid, one]),
   );
-  const scopes = deviceId === undefined
-    ? Array.from(deployments.keys(), (deploymentId) => ({ deploymentId }))
-    : [{ deviceId }];
+  const candidates = deviceId === undefined
+    ? readPossibleUses(fleet, wanted, devices, deployments)
+    : (await fleet.deployments({ deviceId })).found;
   const assigned: AssignedUse[] = [];
   const reported: ReportedUse[] = [];
-  for (const scope of scopes) {
-    for (const found of (await fleet.deployments(scope)).found) {
-      const device = devices.get(found.deviceId);
-      if (device === undefined) continue;
-      const { entry } = found;
-      const report = foundReport(found);
-      const deployment = deployments.get(found.deploymentId);
-      if (entry !== undefined) {
-        const { name, podmanV0: workload } = entry.document;
-        const isInService = hasAnswered(entry, report) && servesDesired(report);
-        assigned.push({ device, deployment: name, workload, entry, isInService });
-      } else if (report !== undefined && deployment !== undefined && isPlacedOn(deployment, device)) {
-        reported.push({ device, deployment: deployment.metadata.name, workload: deployment.spec.podmanV0, report });
-      }
+  for await (const found of candidates) {
+    const device = devices.get(found.deviceId);
+    if (device === undefined) continue;
+    const { entry } = found;
+    const report = foundReport(found);
+    const deployment = deployments.get(found.deploymentId);
+    if (entry !== undefined) {
+      const { name, podmanV0: workload } = entry.document;
+      const isInService = hasAnswered(entry, report) && servesDesired(report);
+      assigned.push({ device, deployment: name, workload, entry, isInService });
+    } else if (report !== undefined && deployment !== undefined && isPlacedOn(deployment, device)) {
+      reported.push({ device, deployment: deployment.metadata.name, workload: deployment.spec.podmanV0, report });
     }
   }
   return { assigned, reported };
+}
+
+/**
+ * Reads the deployments that name a wanted secret, and those whose earlier versions may. Once a spec has gone out, only
+ * devices on hold keep an earlier version, and they keep it even if they are no longer targets.
+ *
+ * @param deployments By UID
+ */
+async function* readPossibleUses(
+  fleet: FleetAccess,
+  wanted: readonly NamedSecret[],
+  devices: ReadonlyMap<string, Device>,
+  deployments: ReadonlyMap<string, FleetDeployment>,
+): AsyncIterable<DeploymentOnDevice> {
+  const held = devices.values().filter((device) => isOnHold(device, fleet.nowMs())).toArray();
+  const areManyHeld = held.length > HELD_ONE_BY_ONE_MAX;
+  const listings = (areManyHeld ? [] : held).map(({ metadata }) => fleet.deployments({ deviceId: metadata.name }));
+  const ofHeld = (await Promise.all(listings)).flatMap(({ found }) => found);
+  for (const [deploymentId, deployment] of deployments) {
+    const own = ofHeld.filter((one) => one.deploymentId === deploymentId);
+    const entries = new Map(own.map(({ deviceId, entry }) => [deviceId, entry]));
+    const { identity } = deploymentChange(deployment);
+    const waiting = held.filter((one) =>
+      isPlacedOn(deployment, one) && entries.get(one.metadata.name)?.identity !== identity
+    );
+    const isNamed = wanted.some(({ name, type }) => namesIn(deployment.spec.podmanV0, type).includes(name));
+    const isNeeded = isNamed || areManyHeld || !hasGoneOut(deployment, waiting.length);
+    yield* isNeeded ? (await fleet.deployments({ deploymentId })).found : own;
+  }
 }
 
 function servesDesired({ phase, serving }: Report): boolean {
@@ -88,7 +123,7 @@ function namesIn(workload: PodmanV0, type: SecretRef["type"]): readonly string[]
   return type === "secret" ? namedBy(workload).secrets : namedBy(workload).registries;
 }
 
-function versionIn({ document }: DeviceEntry, { name, type }: Pick<SecretRef, "name" | "type">): string | undefined {
+function versionIn({ document }: DeviceEntry, { name, type }: NamedSecret): string | undefined {
   return memberOf(type === "secret" ? document.values?.secrets : document.logins, name);
 }
 
@@ -136,7 +171,7 @@ export function usersOf(secrets: readonly KnownSecret[], { assigned, reported }:
   return users;
 }
 
-function refsIn(workload: PodmanV0): Pick<SecretRef, "name" | "type">[] {
+function refsIn(workload: PodmanV0): NamedSecret[] {
   return (["secret", "login"] as const).flatMap((type) => namesIn(workload, type).map((name) => ({ name, type })));
 }
 

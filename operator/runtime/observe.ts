@@ -81,6 +81,7 @@ function readOnlyStore(store: ResourceStore, report: Report): ResourceStore {
     id: store.id,
     get: store.get.bind(store),
     list: store.list.bind(store),
+    names: store.names.bind(store),
     changes: store.changes.bind(store),
     watch: store.watch.bind(store),
     create: (kind, { name }) => report({ write: `create${kind}`, name }),

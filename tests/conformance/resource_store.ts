@@ -302,12 +302,13 @@ function testValidation(test: RegisterTest): void {
 }
 
 function testReads(test: RegisterTest): void {
-  test("list() returns all resources sorted by name", async (store) => {
+  test("list() and names() return all resources sorted by name", async (store) => {
     assertEquals(await store.list("Device"), []);
     for (const name of ["d2", "d10", "d1"]) made(await store.create("Device", device(name)));
     await store.delete("Device", "d10");
     made(await store.create("Device", device("a-device")));
     assertEquals((await store.list("Device")).map(({ metadata }) => metadata.name), ["a-device", "d1", "d2"]);
+    assertEquals([await store.names("Device"), await store.names("TaskRun")], [["a-device", "d1", "d2"], []]);
   });
 
   test(

@@ -6,19 +6,25 @@
  * @module
  */
 import type { Device, DeviceStatus } from "../../../contracts/membership/device_resource.ts";
-import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../../contracts/history/history_records.ts";
+import type { RolloutHistoryRecord } from "../../../contracts/history/history_records.ts";
+import { type PastWorkload, readPastWorkload } from "../../deployments/past_workload.ts";
 import { parseContentName } from "../../deployments/ran_well.ts";
 import { changedAtMs, foundReport } from "../../deployments/reports.ts";
-import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../ports/fleet_access.ts";
+import {
+  type ChangeOutline,
+  type DeploymentOnDevice,
+  type FleetAccess,
+  reportedValue,
+} from "../../ports/fleet_access.ts";
 import { isSoonAfter, SOON_AFTER_MS } from "../../liveness/exposure.ts";
 import { extraSilenceMs } from "../../liveness/liveness.ts";
 import { rebootDueMs } from "../../liveness/ordered_reboot.ts";
 import { agentChangedAtMs } from "../../rollout/target.ts";
 import { valueChangeText } from "../../secrets/catalog.ts";
 import { usuallyBackByMs } from "../../liveness/absences.ts";
+import { memoize } from "../../../lib/memoize.ts";
 import { isSilent } from "./health.ts";
 import { workloadTitle } from "../../display/images.ts";
-import { imagesChangedBy } from "../../rollout/changed_images.ts";
 
 /** The `subject` of a {@link RecentChange} that is a system upgrade, which belongs to no release or deployment. */
 export const SYSTEM_SUBJECT = "system";
@@ -46,7 +52,9 @@ type Installed = Omit<RecentChange, "beforeMs">;
 interface DeploymentHistory {
   /** The deployment's rollouts, newest first. */
   readonly rollouts: readonly RolloutHistoryRecord[];
-  readonly edits: readonly DeploymentChangeRecord[];
+  readonly edits: readonly ChangeOutline[];
+  /** Reads the workload of one of these rollouts. */
+  readonly workloadOf: (rollout: RolloutHistoryRecord) => Promise<PastWorkload>;
 }
 
 /**
@@ -62,13 +70,17 @@ export class DeploymentHistories {
   }
 
   async of(name: string): Promise<DeploymentHistory> {
-    const past = this.#read.get(name) ?? {
-      rollouts: (await this.#fleet.deploymentRollouts(name)).found,
-      edits: (await this.#fleet.deploymentChanges(name)).found,
-    };
+    const past = this.#read.get(name) ?? await readHistory(name, this.#fleet);
     this.#read.set(name, past);
     return past;
   }
+}
+
+async function readHistory(name: string, fleet: FleetAccess): Promise<DeploymentHistory> {
+  const { found: rollouts } = await fleet.deploymentRollouts(name);
+  const { found: edits } = await fleet.deploymentChangeOutlines(name);
+  const workloadOf = memoize((rollout: RolloutHistoryRecord) => readPastWorkload(rollout, rollouts, fleet));
+  return { rollouts, edits, workloadOf };
 }
 
 /**
@@ -105,7 +117,7 @@ export async function readRecentChanges(
   for (const { atMs, onDevice } of switches.filter(({ atMs }) => atMs >= fromMs)) {
     const name = reportedValue(onDevice.status)?.name;
     if (name === undefined) continue;
-    installed.push(...deploymentChanges(device, onDevice, await histories.of(name), { fromMs, atMs }));
+    installed.push(...await deploymentChanges(device, onDevice, await histories.of(name), { fromMs, atMs }));
   }
   // What an online device installed after the crash cannot have caused the crash.
   return installed.filter(({ atMs }) => isSilent(status) || atMs <= troubleAtMs)
@@ -157,12 +169,12 @@ interface Period {
  * and labels it runs, but not which of the two has changed. That is found by comparing with what it ran before. The
  * names of the changed secrets and labels come from the deployment's history.
  */
-function deploymentChanges(
+async function deploymentChanges(
   device: Device,
   { deploymentId, entry, status }: DeploymentOnDevice,
   past: DeploymentHistory,
   period: Period,
-): Installed[] {
+): Promise<Installed[]> {
   const { generation = 0, name, values, version: reported } = reportedValue(status) ?? {};
   const subject = `deployment/${name}`;
   const rollout = past.rollouts.find((record) => record.uid === deploymentId && record.generation <= generation);
@@ -181,10 +193,12 @@ function deploymentChanges(
   const startedMs = rollout === undefined ? period.atMs : Math.min(period.atMs, Date.parse(rollout.startedAt));
   const isRolloutRecent = rollout !== undefined && startedMs >= period.fromMs;
   if (!areOnlyValuesNew || isRolloutRecent) {
-    const known = entry?.version === version ? entry?.document : past.rollouts.find((one) => one.version === version);
+    const own = rollout?.version === version ? rollout : undefined;
+    const recorded = own ?? past.rollouts.find((one) => one.version === version);
+    const { changedImages, podmanV0 } = recorded ? await past.workloadOf(recorded) : {};
+    const workload = entry?.version === version ? entry?.document.podmanV0 : podmanV0;
     const digest = version === undefined ? `generation ${generation}` : `workload ${version}`;
-    const changed = rollout && rollout.version === version ? imagesChangedBy(rollout, past.rollouts) : undefined;
-    const title = known?.podmanV0 === undefined ? digest : workloadTitle(known.podmanV0, changed);
+    const title = workload === undefined ? digest : workloadTitle(workload, own && changedImages);
     changes.push({ subject, title: `${title} of ${subject}`, version, atMs: startedMs });
   }
 

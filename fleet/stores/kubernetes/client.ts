@@ -88,11 +88,10 @@ interface Request {
   readonly path: string;
   readonly query?: Readonly<Record<string, string>>;
   readonly body?: object;
-  readonly metadataOnly?: boolean;
+  /** Asks for only the metadata of an object, or of the objects in a list. */
+  readonly as?: "PartialObjectMetadata" | "PartialObjectMetadataList" | undefined;
   readonly signal?: AbortSignal | undefined;
 }
-
-const METADATA_ONLY = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
 /**
  * A client of the Kubernetes API. Every failure is a {@link FleetError} with a code `E_STORE_*`; see
@@ -131,11 +130,11 @@ export class KubeClient {
    * Yields the pages of a consistent, current list. The request omits `resourceVersion`, because with
    * `resourceVersion=0` the server would ignore the page size.
    */
-  async *pages(what: string, path: string, signal?: AbortSignal): AsyncGenerator<KubePage> {
+  async *pages(request: Pick<Request, "as" | "path" | "signal" | "what">): AsyncGenerator<KubePage> {
     let next = "";
     do {
       const query = { limit: String(KUBE_PAGE_ITEMS), continue: next };
-      const page = await this.request<KubePage>({ what, path, query, signal });
+      const page = await this.request<KubePage>({ ...request, query });
       yield page;
       next = page.metadata.continue ?? "";
     } while (next !== "");
@@ -223,9 +222,9 @@ export class KubeClient {
    * server was too busy.
    */
   async #send(request: Request, signal: AbortSignal): Promise<Response> {
-    const { body, metadataOnly, method = "GET", path, query } = request;
+    const { as, body, method = "GET", path, query } = request;
     const endMs = this.clock.monotonicMs() + this.#timeoutMs;
-    const accept = metadataOnly ? METADATA_ONLY : "application/json";
+    const accept = as === undefined ? "application/json" : `application/json;as=${as};g=meta.k8s.io;v=v1`;
     let hasRenewed = false;
     for (let failures = 0;; failures++) {
       const session = await this.#login.session();

@@ -259,7 +259,12 @@ export class DeletionLedger {
     const what = `watch ${pluralOf(this.#kind)}`;
     const paths = { namespace: `/api/v1/namespaces/${this.#client.namespace}`, CRD: definitionPath(this.#kind) };
     const uids = Object.entries(paths).map(async ([owner, path]) => {
-      const { metadata } = await this.#client.request({ what, path, metadataOnly: true, signal: this.#signal });
+      const { metadata } = await this.#client.request({
+        what,
+        path,
+        as: "PartialObjectMetadata",
+        signal: this.#signal,
+      });
       if (metadata.deletionTimestamp === undefined) return metadata.uid;
       throw transientError("E_STORE_NOT_INSTALLED", `Cannot ${what}: their ${owner} is being deleted`);
     });

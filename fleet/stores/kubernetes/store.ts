@@ -85,6 +85,14 @@ export class KubernetesStore implements ResourceStore {
     return resources.sort((a, b) => a.metadata.name < b.metadata.name ? -1 : 1);
   }
 
+  async names(kind: ResourceKind): Promise<string[]> {
+    const names: string[] = [];
+    for await (const { items } of this.#pages(kind, "PartialObjectMetadataList")) {
+      names.push(...items.map(({ metadata }) => metadata.name));
+    }
+    return names.sort();
+  }
+
   /**
    * Lists all resources of a kind, and reports how they differ from the caller's cache. A Kubernetes watch cannot do
    * this job, because it never signals that it has delivered all past changes.
@@ -278,8 +286,12 @@ export class KubernetesStore implements ResourceStore {
     }
   }
 
-  #pages(kind: ResourceKind) {
-    return this.#client.pages(`list ${pluralOf(kind)}`, collectionPath(this.#client.namespace, kind));
+  #pages(kind: ResourceKind, as?: "PartialObjectMetadataList") {
+    return this.#client.pages({
+      what: `list ${pluralOf(kind)}`,
+      path: collectionPath(this.#client.namespace, kind),
+      as,
+    });
   }
 
   #path(kind: ResourceKind, name: string): string {

@@ -89,7 +89,7 @@ async function* listAndWatch<K extends ResourceKind>(
   await ledger?.load();
   const trail = new WatchTrail(client, path);
   let version = "";
-  for await (const { items, metadata } of client.pages(what, path, signal)) {
+  for await (const { items, metadata } of client.pages({ what, path, signal })) {
     version = metadata.resourceVersion;
     await Promise.all(items.map((object) => ledger?.recordPresent(object)));
     for (const object of items) {

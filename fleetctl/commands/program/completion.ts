@@ -10,7 +10,7 @@ import { CONDITION_REASONS } from "../../../fleet/resources/conditions.ts";
 import { labelPairs } from "../../../fleet/resources/kind.ts";
 import { KINDS } from "../../../fleet/kinds/registry.ts";
 import { resourceSchema } from "../../../fleet/kinds/resource_schema.ts";
-import type { ResourceOf } from "../../../fleet/ports/resource_store.ts";
+import type { ResourceOf, ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { findKind } from "../../arguments.ts";
 import { EXIT } from "../../errors.ts";
 import { JSONPATH } from "../../render/output.ts";
@@ -35,17 +35,14 @@ export function addCompletion(root: Command, runner: CommandRunner): void {
     .addHelpText("after", HELP)
     .action((shell: keyof typeof SCRIPTS) => terminal.out(SCRIPTS[shell]));
   root.command("__complete", { hidden: true }).argument("<line>").action(async (line: string) => {
-    const candidates = await complete(root, line, environment("HOME"), quietListing(runner));
+    const candidates = await complete(root, line, environment("HOME"), quietStore(runner));
     await terminal.out((candidates === FILES ? [FILES] : candidates).map((text) => `${text}\n`).join(""));
   });
 }
 
-/**
- * Returns a function that lists resources for completion. A prompt must neither hang nor fill with errors, so a slow or
- * unreachable fleet simply has no resources.
- */
-function quietListing(runner: CommandRunner): ListResources {
-  return async (kind) => {
+/** Reads the fleet for completion. A prompt must neither hang nor fill with errors, so a slow or absent fleet is empty. */
+function quietStore(runner: CommandRunner): Listings {
+  async function quietly<T>(read: (store: ResourceStore) => Promise<T[]>): Promise<T[]> {
     const { signal, terminal } = runner.world;
     const deadline = new AbortController();
     const timer = setTimeout(() => deadline.abort(), COMPLETION_TIMEOUT_MS);
@@ -53,13 +50,17 @@ function quietListing(runner: CommandRunner): ListResources {
       signal: AbortSignal.any([signal, deadline.signal]),
       terminal: { ...terminal, err: () => Promise.resolve() },
     });
-    let resources: Awaited<ReturnType<ListResources>> = [];
+    let found: T[] = [];
     await quiet.runConnected(async (_, { fleet }) => {
-      resources = await fleet.store.list(kind);
+      found = await read(fleet.store);
       return EXIT.ok;
     }, {}).catch(() => {});
     clearTimeout(timer);
-    return resources;
+    return found;
+  }
+  return {
+    list: (kind) => quietly((store) => store.list(kind)),
+    names: (kind) => quietly((store) => store.names(kind)),
   };
 }
 
@@ -73,7 +74,7 @@ type Candidates = readonly string[] | typeof FILES;
 /** The arguments whose name says which kind of resource they take. */
 const ARGUMENT_KINDS: Readonly<Record<string, ResourceKind>> = { device: "Device", deployment: "FleetDeployment" };
 
-type ListResources = (kind: ResourceKind) => Promise<readonly ResourceOf[ResourceKind][]>;
+type Listings = Pick<ResourceStore, "list" | "names">;
 
 interface Position {
   readonly command: Command;
@@ -90,7 +91,7 @@ async function complete(
   root: Command,
   line: string,
   home: string | undefined,
-  list: ListResources,
+  store: Listings,
 ): Promise<Candidates> {
   const words = splitLine(line, home);
   const last = words.pop() ?? "";
@@ -98,10 +99,10 @@ async function complete(
   const typed = last.slice(flag.length);
   const position = locate(root, flag === "" ? words : [...words, flag.slice(0, -1)]);
   const found = position.option !== undefined
-    ? await optionValues(position.option, position, typed, list)
+    ? await optionValues(position.option, position, typed, store)
     : last.startsWith("-")
     ? optionsOf(position.command).map(({ long, description }) => `${long}\t${description}`)
-    : await operandValues(position, typed, list);
+    : await operandValues(position, typed, store);
   if (found === FILES) return FILES;
   return [...new Set(found)].filter((text) => text.startsWith(typed)).map((text) => flag + text);
 }
@@ -151,17 +152,17 @@ function kindAt({ command, operands: [first = ""] }: Position): ResourceKind | u
   return findKind(command.parent?.name() ?? "") ?? findKind(first.replace(/\/.*/, ""));
 }
 
-async function optionValues(option: Option, at: Position, typed: string, list: ListResources): Promise<Candidates> {
+async function optionValues(option: Option, at: Position, typed: string, store: Listings): Promise<Candidates> {
   if (option.argChoices) return option.argChoices.map((choice) => choice === JSONPATH ? "jsonpath=" : choice);
   if (/<(?:file|folder)>/.test(option.flags)) return FILES;
   switch (option.name()) {
     case "for":
       return ["create", "delete", "jsonpath=", ...Object.keys(CONDITION_REASONS).map((type) => `condition=${type}`)];
     case "group":
-      return (await list("Device")).flatMap((resource) => resource.kind === "Device" ? resource.spec.groups : []);
+      return (await store.list("Device")).flatMap(({ spec }) => spec.groups);
     case "selector": {
       const kind = ["devices", "run"].includes(at.command.name()) ? "Device" : kindAt(at) ?? "Device";
-      return labelValues(await list(kind), typed);
+      return labelValues(await store.list(kind), typed);
     }
     default:
       return [];
@@ -178,7 +179,7 @@ function labelValues(resources: readonly ResourceOf[ResourceKind][], typed: stri
     .map((pair) => earlier + (typed.includes("=", earlier.length) ? pair : pair.replace(/=.*/, "=")));
 }
 
-async function operandValues(at: Position, typed: string, list: ListResources): Promise<Candidates> {
+async function operandValues(at: Position, typed: string, store: Listings): Promise<Candidates> {
   const { command, operands, command: { registeredArguments: declared } } = at;
   if (command.commands.length > 0 && operands.length === 0) {
     return command.createHelp().visibleCommands(command).map((child) => `${child.name()}\t${child.description()}`);
@@ -195,10 +196,13 @@ async function operandValues(at: Position, typed: string, list: ListResources): 
   }
   const kindOnLine = word === undefined ? kindAt(at) : findKind(word);
   const kind = ARGUMENT_KINDS[argument.name()] ?? kindOnLine;
-  const resources = kind === undefined ? [] : await list(kind);
-  const names = resources.map(({ metadata }) => prefix + metadata.name).filter((name) => !operands.includes(name));
+  if (kind === undefined) return [];
   const hasName = operands.length > (word === undefined ? 1 : 0);
-  return command.name() === "label" && hasName ? [...names, ...labelValues(resources, typed)] : names;
+  // Only labels need whole resources, which are ten times as large as their names.
+  const labeled = command.name() === "label" && hasName ? await store.list(kind) : undefined;
+  const names = labeled?.map(({ metadata }) => metadata.name) ?? await store.names(kind);
+  const unused = names.map((name) => prefix + name).filter((name) => !operands.includes(name));
+  return [...unused, ...labelValues(labeled ?? [], typed)];
 }
 
 function fieldPaths(typed: string): string[] {

@@ -278,7 +278,7 @@ async function review(
 function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): Promise<Preview> {
   return withProgress(terminal, "reading the fleet", async () => {
     const delays = delaysOf(await fleet.store.list("FleetDeployment"), next.versions[0]?.isRestored === true);
-    const usage = await readUsage(fleet, next.device);
+    const usage = await readUsage(fleet, [next], next.device);
     return previewOf(withoutValues(next), await fleet.secrets.list(), usage, delays);
   });
 }
@@ -335,7 +335,7 @@ async function listCommand({ output }: OutputOptions, { fleet, terminal }: Comma
   const secrets = (await fleet.secrets.list()).filter(({ versions }) => versions.length > 0);
   const usage = secrets.length === 0
     ? { assigned: [], reported: [] }
-    : await withProgress(terminal, "reading the fleet", () => readUsage(fleet));
+    : await withProgress(terminal, "reading the fleet", () => readUsage(fleet, secrets));
   const users = usersOf(secrets, usage);
   const items = secrets.map((secret) => {
     const { versions: [latest], ...ref } = secret;

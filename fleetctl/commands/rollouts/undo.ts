@@ -232,7 +232,7 @@ async function lostTargets(resource: StagedResource, context: CommandContext): P
   const { metadata, status } = resource;
   if (status?.targets === 0 && status.observedGeneration === metadata.generation) return "targets no device";
   const { uid } = resourceIdentity(metadata);
-  const { found } = await context.fleet.deploymentChanges(metadata.name);
+  const { found } = await context.fleet.deploymentChangeOutlines(metadata.name);
   // One edit can change the containers and also deselect devices. To find those devices too, start with the spec from
   // before the last edit of the containers.
   const since = workloadGenerationOf(resource) - 1;
@@ -278,7 +278,8 @@ async function choose(
   // edit.
   const { uid } = resourceIdentity(resource.metadata);
   const { found } = await fleet.deploymentRollouts(resource.metadata.name);
-  const given = found.find((one) => one.uid === uid && one.generation <= placement.generation);
+  const earlier = found.filter((one) => one.uid === uid && one.generation <= placement.generation);
+  const [given] = await fleet.withWorkloads(earlier.slice(0, 1));
   return given?.podmanV0 && { generation: given.generation, content: { podmanV0: given.podmanV0 }, isGood: false };
 }
 
@@ -334,7 +335,7 @@ async function rolloutAt(generation: number, resource: StagedResource, fleet: Fl
   const listed = stable.find((one) => one.generation === generation);
   if (listed !== undefined) return { ...await withContent(listed, resource, fleet), isGood: true };
   const { found, problem } = await STAGED[kind].rollouts(fleet, metadata.name);
-  const records = found.filter((one) => one.generation === generation);
+  const records = await STAGED[kind].withContent(fleet, found.filter((one) => one.generation === generation));
   const record = records.find(({ uid }) => uid === resourceIdentity(metadata).uid) ?? records[0];
   if (record === undefined) {
     const missing = `it has no rollout of generation ${generation}; ${historyCommand(resource)} lists them`;

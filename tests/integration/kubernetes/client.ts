@@ -27,7 +27,7 @@ function devicesOf(access: ClusterAccess, options?: ClientOptions) {
   const ending = new AbortController();
   return {
     path,
-    pages: () => Array.fromAsync(client.pages("list", path)),
+    pages: () => Array.fromAsync(client.pages({ what: "list", path })),
     watch: (version: string) => client.watch("watch", path, version, ending.signal),
     [Symbol.dispose]() {
       ending.abort();

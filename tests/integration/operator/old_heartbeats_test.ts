@@ -2,7 +2,6 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { keySubject } from "../../../contracts/subjects.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
-import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../../fleet/access/read_buckets.ts";
 import { CLOCK_STEP_KEY } from "../../../fleet/liveness/clock_step.ts";
 import { AdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { REBUILD_EXCESS, spanLimit } from "../../../operator/cleanup/heartbeat_compactor.ts";
@@ -32,7 +31,7 @@ async function switchOff(fleet: InProcessFleet): Promise<void> {
 /** What every screen shows of the device: its heartbeat, and its times as read alone and in a listing. */
 async function shown({ bus, store }: InProcessFleet) {
   const access = busFleet(bus, store, Date.now);
-  const many = Array.from({ length: HEARTBEATS_ONE_BY_ONE_MAX + 1 }, () => "off");
+  const many = Array.from({ length: 1_000 }, () => "off");
   return {
     heartbeat: await access.heartbeat("off"),
     alone: (await access.heartbeatTimes(["off"])).found.get("off"),

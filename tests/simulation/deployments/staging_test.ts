@@ -5,7 +5,7 @@ import { versionOf } from "../../../fleet/history/content.ts";
 import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import { workloadEntry } from "../../../fleet/deployments/entries.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
-import { imagesChangedBy } from "../../../fleet/rollout/changed_images.ts";
+import { readPastWorkload } from "../../../fleet/deployments/past_workload.ts";
 import { changeTitle } from "../../../fleet/status/rollout_hold_findings.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
@@ -428,6 +428,7 @@ test("a change is named by the images that it changes, also once it is stable or
 
   const fleet = busFleet(world.broker.connect(), world.store, () => world.clock.nowMs());
   const { found } = await fleet.deploymentRollouts(WEB);
-  const recorded = found.map((record) => imagesChangedBy(record, found)?.join().replace("registry.example/", ""));
+  const workloads = await Promise.all(found.map((record) => readPastWorkload(record, found, fleet)));
+  const recorded = workloads.map(({ changedImages }) => changedImages?.join().replace("registry.example/", ""));
   assertEquals(recorded, ["cache:b", "app:crash", "cache:a", undefined]);
 });
