@@ -20,6 +20,12 @@ const FIRST_READ_BYTES = 4_096;
  * @returns null as soon as there are more than `maxBytes`
  */
 export async function readToEnd(reader: ByteReader, maxBytes: number, expectedBytes = 0): Promise<Uint8Array | null> {
+  const bytes = await readPastLimit(reader, maxBytes, expectedBytes);
+  return bytes.length > maxBytes ? null : bytes;
+}
+
+/** Works like {@link readToEnd}, but returns the first `maxBytes + 1` bytes of a stream that is too long. */
+export async function readPastLimit(reader: ByteReader, maxBytes: number, expectedBytes = 0): Promise<Uint8Array> {
   // The extra byte detects the end of the stream, or that it exceeds the limit.
   let buffer = new Uint8Array(Math.min(Math.max(expectedBytes, FIRST_READ_BYTES), maxBytes) + 1);
   let length = 0;
@@ -27,7 +33,7 @@ export async function readToEnd(reader: ByteReader, maxBytes: number, expectedBy
     const count = await reader.read(buffer.subarray(length));
     if (count === null) return buffer.slice(0, length);
     length += count;
-    if (length > maxBytes) return null;
+    if (length > maxBytes) return buffer;
     if (length === buffer.byteLength) {
       const larger = new Uint8Array(Math.min(2 * length, maxBytes + 1));
       larger.set(buffer);

@@ -5,6 +5,7 @@
  */
 import { join } from "node:path";
 import { errorText } from "../../contracts/core/errors.ts";
+import { readPastLimit } from "../../lib/byte_io.ts";
 import { inputError } from "../../lib/program.ts";
 
 /**
@@ -42,22 +43,11 @@ export async function listInputs(name: string): Promise<string[]> {
  * @throws {FleetError} `E_USAGE` if the file is unreadable
  */
 export async function readInput(file: string, maxBytes = MANIFEST_MAX_BYTES): Promise<Uint8Array> {
-  if (file === "-") return await readBounded(Deno.stdin, maxBytes);
+  if (file === "-") return await readPastLimit(Deno.stdin, maxBytes);
   try {
     using opened = await Deno.open(file, { read: true });
-    return await readBounded(opened, maxBytes);
+    return await readPastLimit(opened, maxBytes);
   } catch (error) {
     throw inputError(`Cannot read ${file}: ${errorText(error)}`, error);
   }
-}
-
-async function readBounded(source: Pick<Deno.FsFile, "read">, maxBytes: number): Promise<Uint8Array> {
-  const buffer = new Uint8Array(maxBytes + 1);
-  let length = 0;
-  while (length < buffer.length) {
-    const count = await source.read(buffer.subarray(length));
-    if (count === null) break;
-    length += count;
-  }
-  return buffer.slice(0, length);
 }

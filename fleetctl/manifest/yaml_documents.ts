@@ -23,10 +23,16 @@ import { decodeError } from "../../contracts/core/codec.ts";
 import { errorText } from "../../contracts/core/errors.ts";
 import { JSON_DEPTH_MAX } from "../../contracts/core/limits.ts";
 import { AliasExpander } from "../../fleet/stores/kubernetes/yaml_aliases.ts";
+import { yamlExcess } from "../../fleet/stores/kubernetes/yaml_excess.ts";
 import { CODE_FENCE_PROBLEM, INVISIBLE, invisibleName, textEncoding } from "../../lib/config/written_text.ts";
 
 /** Maximum amount of data that expanding YAML aliases may add to a file, as a multiple of the file's size limit. */
 const EXPANSION_FACTOR = 4;
+
+/** Sets how many tokens a file may have for its size limit. Even a list of devices in compact JSON is less dense. */
+const BYTES_PER_TOKEN = 4;
+/** This many tokens are cheap, whatever the size limit. */
+const TOKENS_MIN = 100_000;
 
 export interface YamlDocument {
   /** Position in the file, from 1, counting empty documents. */
@@ -69,6 +75,8 @@ export function readYamlDocuments(bytes: Uint8Array, bounds: YamlBounds): YamlDo
   }
   // Any document may start with a byte-order mark, and a lone carriage return ends a line (YAML 1.2, 5.2 and 5.4).
   source = source.replace(/^\ufeff/gm, "").replace(/\r(?!\n)/g, "\n");
+  const excess = yamlExcess(source, { ...bounds, maxTokens: Math.max(TOKENS_MIN, bounds.maxBytes / BYTES_PER_TOKEN) });
+  if (excess !== undefined) throw decodeError("file", excess);
   const lines = new LineCounter();
   let documents: Document[];
   try {

@@ -4,7 +4,7 @@
  * @module
  */
 import { dirname, join, resolve } from "node:path";
-import { parseAllDocuments } from "yaml";
+import { LineCounter, parseAllDocuments } from "yaml";
 import {
   type Decoded,
   decodeError,
@@ -22,12 +22,15 @@ import { readGuardedFile } from "../../../lib/config/read_config.ts";
 import { decodeWrittenText } from "../../../lib/config/written_text.ts";
 import type { Environment } from "../../../lib/http/proxy.ts";
 import { AliasExpander } from "./yaml_aliases.ts";
+import { yamlExcess } from "./yaml_excess.ts";
 
 /**
  * Maximum size of a kubeconfig or a file that it names, in bytes. That is enough for hundreds of clusters with their
  * certificates.
  */
 const KUBECONFIG_MAX_BYTES = 8 * 1_024 * 1_024;
+/** Room for over a thousand clusters, each with its user and context. */
+const KUBECONFIG_BOUNDS = { maxTokens: 250_000, maxDocuments: 1_000 };
 /** Maximum length of any list in a kubeconfig. In practice, a file reaches {@link KUBECONFIG_MAX_BYTES} first. */
 const KUBECONFIG_ITEMS_MAX = 10_000;
 
@@ -226,11 +229,17 @@ async function readKubeconfigText(path: string): Promise<string> {
 }
 
 async function parseKubeconfig(file: string): Promise<Kubeconfig> {
+  const source = await readKubeconfigText(file);
+  const excess = yamlExcess(source, KUBECONFIG_BOUNDS);
+  if (excess !== undefined) throw new Error(`${file} ${excess}`);
+  const lineCounter = new LineCounter();
   // kubectl reads only the first document, and takes the last value of a repeated key.
-  const [document] = parseAllDocuments(await readKubeconfigText(file), { merge: true, uniqueKeys: false });
+  const [document] = parseAllDocuments(source, { lineCounter, merge: true, prettyErrors: false, uniqueKeys: false });
   const [error] = document?.errors ?? [];
   // The parser's own message is not shown, because it quotes the line, which may contain a private key.
-  if (error !== undefined) throw new Error(`line ${error.linePos?.[0].line} of ${file} is not valid YAML`);
+  if (error !== undefined) {
+    throw new Error(`line ${lineCounter.linePos(error.pos[0]).line} of ${file} is not valid YAML`);
+  }
   if (document !== undefined) new AliasExpander(KUBECONFIG_MAX_BYTES).expand(document);
   // kubectl writes null for an empty list, so nulls are treated as missing fields.
   return { file, ...kubeconfig(document?.toJS({ reviver: (_, value) => value ?? undefined }) ?? {}, "") };
