@@ -38,13 +38,14 @@ export const DASHBOARD_READ_KEPT_MS = 60_000;
 export interface Read<T> {
   /** The result of the latest successful read, or undefined if there has been none. */
   readonly value: T | undefined;
+  /** The value's age, not counting the time for which it was meant to be reused. */
   readonly ageMs: number;
   /** Why the latest read failed. */
   readonly problem: string | undefined;
 }
 
 interface Entry {
-  result?: { readonly value: unknown; readonly atMs: number };
+  result?: { readonly value: unknown; readonly atMs: number; readonly reuseMs: number };
   problem?: string | undefined;
   /** When the value may be read again, on the monotonic clock. Infinite while a read is running. */
   dueAtMs: number;
@@ -64,21 +65,23 @@ export class ReadCache {
   /**
    * Returns the value cached under `key`, which must identify what `load` reads. If the value is stale, calls `load`
    * and waits briefly for its result. Never rejects.
+   *
+   * @param reuseMs For how long a successful read is reused at least, from its start
    */
-  async get<T>(key: string, load: () => Promise<T>): Promise<Read<T>> {
+  async get<T>(key: string, load: () => Promise<T>, reuseMs = 0): Promise<Read<T>> {
     const entry = this.#entries.get(key) ?? { dueAtMs: -Infinity, usedAtMs: 0 };
     this.#entries.set(key, entry);
     entry.usedAtMs = this.#clock.monotonicMs();
     if (entry.usedAtMs >= entry.dueAtMs) {
       const ended = new AbortController();
       entry.boundedWait = pause(this.#clock, DASHBOARD_READ_WAIT_MS, ended.signal);
-      void this.#refresh(entry, load).then(() => ended.abort());
+      void this.#refresh(entry, load, reuseMs).then(() => ended.abort());
     }
     await entry.boundedWait;
     const { problem, result } = entry;
     return {
       value: result?.value as T | undefined,
-      ageMs: result ? this.#clock.monotonicMs() - result.atMs : 0,
+      ageMs: result ? Math.max(0, this.#clock.monotonicMs() - result.atMs - result.reuseMs) : 0,
       problem,
     };
   }
@@ -92,19 +95,20 @@ export class ReadCache {
     for (const [key, { usedAtMs }] of this.#entries) if (usedAtMs < beforeMs) this.#entries.delete(key);
   }
 
-  async #refresh(entry: Entry, load: () => Promise<unknown>): Promise<void> {
+  async #refresh(entry: Entry, load: () => Promise<unknown>, reuseMs: number): Promise<void> {
     const atMs = this.#clock.monotonicMs();
     let restMs = DASHBOARD_READ_FRESH_MS;
     entry.dueAtMs = Infinity;
     try {
-      entry.result = { value: await load(), atMs };
+      entry.result = { value: await load(), atMs, reuseMs };
       entry.problem = undefined;
       restMs = Math.max(restMs, (this.#clock.monotonicMs() - atMs) * DASHBOARD_READ_REST_FACTOR);
     } catch (error) {
       entry.problem = errorText(error);
     }
     // Cap the time until the next read, because this one may have been slow only while waiting for an outage to end.
-    entry.dueAtMs = this.#clock.monotonicMs() + Math.min(restMs, DASHBOARD_READ_KEPT_MS);
+    const restedAtMs = this.#clock.monotonicMs() + Math.min(restMs, DASHBOARD_READ_KEPT_MS);
+    entry.dueAtMs = entry.problem === undefined ? Math.max(restedAtMs, atMs + reuseMs) : restedAtMs;
   }
 }
 
@@ -200,6 +204,7 @@ export class LiveFleet {
   /** Keeps the view up to date until the signal aborts. */
   async run(signal: AbortSignal): Promise<void> {
     using _ = { [Symbol.dispose]: this.fleet.onConnection((connected) => this.#isConnected = connected) };
+    using _listings = this.fleet.keepListings();
     const running = [this.#pollAndPrune(signal), ...this.#definitions.map((watch) => watch.run(signal))];
     // Start watching devices last, so that releases and task runs are on the page while a large fleet loads.
     await Promise.all(this.#definitions.map(({ synced }) => synced));

@@ -36,3 +36,17 @@ Deno.test("a failed read keeps the last value, until nobody asks for it", async 
     assertEquals(cache.has("key"), isKept);
   }
 });
+
+Deno.test("a costly read is reused without counting as old, unless it has failed", async () => {
+  const clock = new FakeClock();
+  const cache = new ReadCache(clock);
+  let reads = 0;
+  const get = () => cache.get("key", async () => ++reads === 2 ? Promise.reject(new Error("gone")) : reads, 50_000);
+  await get();
+  await clock.advance(49_999);
+  assertEquals(await get(), { value: 1, ageMs: 0, problem: undefined });
+  await clock.advance(1);
+  assertEquals((await get()).problem, "gone");
+  await clock.advance(DASHBOARD_READ_FRESH_MS);
+  assertEquals((await get()).value, 3);
+});

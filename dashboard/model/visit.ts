@@ -41,6 +41,17 @@ import { talliedDeployments } from "../../fleet/status/rollout_findings.ts";
 import { reportedRuns } from "../../fleet/status/task_findings.ts";
 import { DASHBOARD_OLD_AFTER_MS, type LiveFleet } from "./live_fleet.ts";
 
+/** For how long a read of the status report is reused, in ms: for each device of the fleet, and at most. */
+interface Reuse {
+  readonly perDeviceMs: number;
+  readonly maxMs: number;
+}
+
+/** For the checks that every page repeats. A stopped operator must show less than a minute late. */
+const CHECKS_REUSE: Reuse = { perDeviceMs: 200, maxMs: 50_000 };
+/** For the findings about images, which take every report of every device. They may be ten minutes old. */
+const IMAGES_REUSE: Reuse = { perDeviceMs: 2_000, maxMs: 540_000 };
+
 /**
  * The fleet's status report. `isComplete` is false while data that could reveal more problems (findings) is still
  * unread.
@@ -82,8 +93,13 @@ export class Visit {
    * Reads through the shared `ReadCache`, and adds any problem to the page's notes. Returns undefined until a read has
    * succeeded.
    */
-  async read<T extends object>(key: string, load: (fleet: FleetAccess) => Promise<T>): Promise<T | undefined> {
-    const { ageMs, problem, value } = await this.live.reads.get(key, () => load(this.live.fleet));
+  async read<T extends object>(
+    key: string,
+    load: (fleet: FleetAccess) => Promise<T>,
+    reuse?: Reuse,
+  ): Promise<T | undefined> {
+    const reuseMs = reuse && Math.min(reuse.maxMs, reuse.perDeviceMs * this.live.view.devices.size);
+    const { ageMs, problem, value } = await this.live.reads.get(key, () => load(this.live.fleet), reuseMs);
     const why = problem ?? (value && "problem" in value ? value.problem : undefined);
     // Add no note while the dashboard has lost contact with the fleet, because a banner already says so.
     if (why !== undefined && this.live.oldSinceMs === undefined) {
@@ -213,12 +229,12 @@ export class Visit {
     if (!reads.has("overdue")) view.overdue = [];
     if (!reads.has("control plane")) view.controlPlane = {};
     const [usage, ...checks] = await Promise.all([
-      this.read("buckets", (fleet) => fleet.bucketUsage()),
-      this.#loadIntoView("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs())),
+      this.read("buckets", (fleet) => fleet.bucketUsage(), CHECKS_REUSE),
+      this.#loadIntoView("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs()), CHECKS_REUSE),
       this.#loadIntoView("control plane", (fleet) => readControlPlaneState(view, fleet)),
-      this.#loadIntoView("deaths", (fleet) => readHarmfulRollouts(view, fleet)),
-      this.#loadIntoView("changes", (fleet) => readChangesOfSample(view, fleet)),
-      this.#loadIntoView("images", (fleet) => readImages(view, fleet)),
+      this.#loadIntoView("deaths", (fleet) => readHarmfulRollouts(view, fleet), CHECKS_REUSE),
+      this.#loadIntoView("changes", (fleet) => readChangesOfSample(view, fleet), CHECKS_REUSE),
+      this.#loadIntoView("images", (fleet) => readImages(view, fleet), IMAGES_REUSE),
       this.#loadIntoView("undo", (fleet) => readUndoable(view, fleet)),
       this.#loadIntoView("pauses", (fleet) => readPauses(view, fleet)),
       ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view)].map((resource) => this.loadTally(resource)),
@@ -231,8 +247,13 @@ export class Visit {
     return { ...report, findings, isComplete: usage !== undefined && checks.every(Boolean) };
   }
 
-  async #loadIntoView(key: string, fill: (fleet: FleetAccess) => Promise<string | undefined>): Promise<boolean> {
-    return this.live.isLoaded && await this.read(key, async (fleet) => ({ problem: await fill(fleet) })) !== undefined;
+  async #loadIntoView(
+    key: string,
+    fill: (fleet: FleetAccess) => Promise<string | undefined>,
+    reuse?: Reuse,
+  ): Promise<boolean> {
+    const load = async (fleet: FleetAccess) => ({ problem: await fill(fleet) });
+    return this.live.isLoaded && await this.read(key, load, reuse) !== undefined;
   }
 }
 

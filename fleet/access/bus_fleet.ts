@@ -19,8 +19,10 @@ import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/resources/opera
 import { NatsBucketSpace } from "../../lib/bus/admin/bucket_space.ts";
 import type { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
+import { systemClock } from "../../lib/deadline.ts";
 import { decodeEntry, type FleetAccess } from "../ports/fleet_access.ts";
 import { getHeartbeat } from "./heartbeat_copies.ts";
+import { KeptListings } from "./kept_listings.ts";
 import { REVOCATIONS } from "../logins/records.ts";
 import { revokedSince } from "../logins/revocations.ts";
 import { isSameStore, type OnMalformed, type ResourceStore, type StoreId } from "../ports/resource_store.ts";
@@ -124,10 +126,12 @@ export function busFleet(
     return orUnavailable(read(), { kind: "unavailable" } as const);
   };
   const readRecord = deviceDocument(BUCKETS.releaseRollout, rolloutRecord, documentMaxBytes(BUCKETS.releaseRollout));
+  const listings = new KeptListings(bus, systemClock);
   const pastWorkloads = sharingWorkloads(async (digests) =>
     digests.length === 0 ? new Map() : await readWorkloads(await bus.bucket(BUCKETS.taskHistory), digests)
   );
-  const storedChanges = (name: string) => orUnavailable(readStoredChanges(bus, name), { found: [], unreadable: [] });
+  const storedChanges = (name: string) =>
+    orUnavailable(readStoredChanges(listings, name), { found: [], unreadable: [] });
   return {
     store,
     secrets: new SecretStore(bus, space),
@@ -152,22 +156,23 @@ export function busFleet(
       return orUnavailable(reading.then((stored) => ({ found: revokedSince(stored?.record) })), { found: undefined });
     },
     heartbeatTimes: (deviceIds) => orUnavailable(readHeartbeatTimes(bus, deviceIds, space), { found: new Map() }),
-    deviceReports: () => orUnavailable(readDeviceReports(bus), { found: new Map() }),
-    imageGroups: () => orUnavailable(readImageGroups(bus), { found: [] }),
-    packageVersions: (name) => orUnavailable(readPackageVersions(bus, name), { found: new Map() }),
-    deployments: (scope) => orUnavailable(readDeployments(bus, scope), { found: [] }),
+    deviceReports: () => orUnavailable(readDeviceReports(listings), { found: new Map() }),
+    imageGroups: () => orUnavailable(readImageGroups(listings), { found: [] }),
+    packageVersions: (name) => orUnavailable(readPackageVersions(listings, name), { found: new Map() }),
+    deployments: (scope) => orUnavailable(readDeployments(listings, scope), { found: [] }),
     deploymentStatuses: (deviceIds) =>
-      orUnavailable(readDeploymentStatuses(bus, space, deviceIds), { found: new Map() }),
+      orUnavailable(readDeploymentStatuses(listings, space, deviceIds), { found: new Map() }),
     followDeploymentStatuses(deviceIds, signal) {
       const read = followDeploymentStatuses(bus, space, deviceIds, signal);
       return (wanted) => orUnavailable(read(wanted), { found: new Map() });
     },
-    systemUpgrades: (deviceId) => orUnavailable(readSystemUpgrades(bus, deviceId), { found: [] }),
-    task: (runId) => orUnavailable(readTask(bus, runId), { plan: null, leftOut: null, found: new Map() }),
-    taskHistory: () => orUnavailable(readTaskHistory(bus), { found: [], unreadable: [] }),
-    rollouts: (name) => orUnavailable(readRollouts(bus, name), { found: [], unreadable: [] }),
+    keepListings: () => listings.keep(),
+    systemUpgrades: (deviceId) => orUnavailable(readSystemUpgrades(listings, deviceId), { found: [] }),
+    task: (runId) => orUnavailable(readTask(listings, runId), { plan: null, leftOut: null, found: new Map() }),
+    taskHistory: () => orUnavailable(readTaskHistory(listings), { found: [], unreadable: [] }),
+    rollouts: (name) => orUnavailable(readRollouts(listings, name), { found: [], unreadable: [] }),
     releaseChanges: (name) =>
-      orUnavailable(readHistory(bus, historyFilter("change", name), releaseChangeRecord), {
+      orUnavailable(readHistory(listings, historyFilter("change", name), releaseChangeRecord), {
         found: [],
         unreadable: [],
       }),
@@ -175,7 +180,7 @@ export function busFleet(
     valuesRecord: (name) => readRecord(VALUES_ROLLOUT_PREFIX + name),
     stableVersions: (kind, name, uid) => orUnavailable(readStableVersions(bus, kind, name, uid), { found: undefined }),
     deploymentRollouts: (name) =>
-      orUnavailable(readRollouts(bus, name, "deployment-rollout"), { found: [], unreadable: [] }),
+      orUnavailable(readRollouts(listings, name, "deployment-rollout"), { found: [], unreadable: [] }),
     withWorkloads: (rollouts) => rolloutsWithWorkloads(pastWorkloads, rollouts),
     deploymentChanges: async (name) => {
       const stored = await storedChanges(name);
@@ -193,10 +198,10 @@ export function busFleet(
     },
     recordDeviceChanges: async (stamp, changes) =>
       await storeDeviceChanges(await bus.bucket(BUCKETS.taskHistory), stamp, changes),
-    deviceHistory: (deviceId) => orUnavailable(readDeviceHistory(bus, deviceId), { found: [], unreadable: [] }),
-    restarts: (scope) => orUnavailable(readRestarts(bus, scope), { found: [], unreadable: [] }),
+    deviceHistory: (deviceId) => orUnavailable(readDeviceHistory(listings, deviceId), { found: [], unreadable: [] }),
+    restarts: (scope) => orUnavailable(readRestarts(listings, scope), { found: [], unreadable: [] }),
     ticks: (name) =>
-      orUnavailable(readHistory(bus, historyFilter("tick", name), tickRecord), { found: [], unreadable: [] }),
+      orUnavailable(readHistory(listings, historyFilter("tick", name), tickRecord), { found: [], unreadable: [] }),
     pastTicks: pastTicksIn(() => bus.bucket(BUCKETS.taskHistory)),
     operatorHeartbeatTime: () => {
       const reading = bus.bucket(BUCKETS.taskHistory).then((history) => history.get(OPERATOR_HEARTBEAT_KEY));

@@ -49,7 +49,7 @@ import { systemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import { taskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { forEachConcurrently } from "../../lib/async.ts";
 import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
-import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import type { Buckets, BucketSpace, BucketUsage, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { CLOCK_STEP_KEY, steppedAtMs } from "../liveness/clock_step.ts";
 import { readEntryContent } from "../deployments/entries.ts";
@@ -98,7 +98,7 @@ export function decodeHeartbeatTime(heartbeat: BusEntry, mark: BusEntry | null):
 }
 
 export async function readHeartbeatTimes(
-  bus: Bus,
+  bus: Buckets,
   ids: readonly string[],
   space?: BucketSpace,
 ): Promise<Listing<Map<string, HeartbeatTime>>> {
@@ -120,7 +120,7 @@ export async function readHeartbeatTimes(
   return { found };
 }
 
-export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise<DeploymentListing> {
+export async function readDeployments(bus: Buckets, scope: DeploymentScope): Promise<DeploymentListing> {
   const filter = "deviceId" in scope ? deploymentStatusFilter(scope.deviceId) : `*.${scope.deploymentId}`;
   const desired = await readDesiredEntries(await bus.bucket(BUCKETS.desiredState), filter);
   const statuses = await snapshotMap(await bus.bucket(BUCKETS.deploymentStatus), filter);
@@ -160,7 +160,7 @@ async function readDesiredEntries(bucket: KvBucket, filter: string) {
   return found;
 }
 
-export async function readSystemUpgrades(bus: Bus, deviceId: string): Promise<Listing<SystemUpgradeOnDevice[]>> {
+export async function readSystemUpgrades(bus: Buckets, deviceId: string): Promise<Listing<SystemUpgradeOnDevice[]>> {
   const filter = systemUpgradeFilter(deviceId);
   const intents = await snapshotMap(await bus.bucket(BUCKETS.systemUpgradeIntent), filter);
   const statuses = await snapshotMap(await bus.bucket(BUCKETS.systemUpgradeStatus), filter);
@@ -195,7 +195,7 @@ function startedMs({ status }: SystemUpgradeOnDevice): number {
   return status.kind === "unreadable" ? status.receivedAtMs : Number.MAX_SAFE_INTEGER;
 }
 
-export async function readTask(bus: Bus, runId: string): Promise<TaskOnDevices> {
+export async function readTask(bus: Buckets, runId: string): Promise<TaskOnDevices> {
   const plans = await bus.bucket(BUCKETS.taskPlan);
   let plan: TaskPlan | null = null;
   let leftOut: readonly LeftOutDevice[] | null = null;
@@ -260,14 +260,14 @@ export async function readIntents(
   });
 }
 
-export async function readTaskHistory(bus: Bus): Promise<TaskHistory> {
+export async function readTaskHistory(bus: Buckets): Promise<TaskHistory> {
   const { found, unreadable } = await readHistory(bus, "*", taskHistoryRecord);
   found.sort((a, b) => Date.parse(b.completedAt) - Date.parse(a.completedAt) || (a.runId < b.runId ? -1 : 1));
   return { found, unreadable };
 }
 
 export async function readRollouts(
-  bus: Bus,
+  bus: Buckets,
   name: string | undefined,
   type: "rollout" | "deployment-rollout" = "rollout",
 ): Promise<History<RolloutHistoryRecord>> {
@@ -277,23 +277,23 @@ export async function readRollouts(
   return { found, unreadable };
 }
 
-export async function readStoredChanges(bus: Bus, name: string): Promise<History<StoredDeploymentChange>> {
+export async function readStoredChanges(bus: Buckets, name: string): Promise<History<StoredDeploymentChange>> {
   const specs = await readHistory(bus, historyFilter("deployment-change", name), storedDeploymentChange);
   const values = await readHistory(bus, historyFilter("deployment-values", name), deploymentChangeRecord);
   return { found: [...specs.found, ...values.found], unreadable: [...specs.unreadable, ...values.unreadable] };
 }
 
-export async function readDeviceHistory(bus: Bus, deviceId: string) {
+export async function readDeviceHistory(bus: Buckets, deviceId: string) {
   const { found, unreadable } = await readHistory(bus, deviceRecordFilter(deviceId), deviceRecord);
   return { found: entriesOf(deviceId, found), unreadable };
 }
 
-export async function readRestarts(bus: Bus, scope: RestartScope) {
+export async function readRestarts(bus: Buckets, scope: RestartScope) {
   const { found, unreadable } = await readHistory(bus, restartFilter(scope), restartRecord);
   return { found: found.sort((a, b) => Date.parse(b.at) - Date.parse(a.at)), unreadable };
 }
 
-export async function readStableVersions(bus: Bus, kind: StagedKind, name: string, uid: string) {
+export async function readStableVersions(bus: Buckets, kind: StagedKind, name: string, uid: string) {
   const entry = await (await bus.bucket(BUCKETS.releaseRollout)).get(STABLE_VERSIONS_PREFIX[kind] + name);
   const stored = decodeEntry(entry, stableVersions, documentMaxBytes(BUCKETS.releaseRollout));
   if (stored.kind === "unreadable") {
@@ -303,7 +303,7 @@ export async function readStableVersions(bus: Bus, kind: StagedKind, name: strin
   return { found: list?.uid === uid ? list.versions : undefined };
 }
 
-export async function readHistory<T>(bus: Bus, filter: string, decoder: Decoder<T>) {
+export async function readHistory<T>(bus: Buckets, filter: string, decoder: Decoder<T>) {
   const found: T[] = [];
   const unreadable: string[] = [];
   for (const [key, entry] of await snapshotMap(await bus.bucket(BUCKETS.taskHistory), filter)) {
@@ -340,7 +340,7 @@ type Deployments = DeviceReport["deployments"];
  * Reads what every device last reported about itself and its deployments. Only a few facts of each document are kept,
  * because a large fleet has hundreds of thousands of documents.
  */
-export async function readDeviceReports(bus: Bus): Promise<Listing<Map<string, DeviceReport>>> {
+export async function readDeviceReports(bus: Buckets): Promise<Listing<Map<string, DeviceReport>>> {
   const found = new Map<string, DeviceReport & { deployments: Deployments }>();
   await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
     const info = reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)));

@@ -8,7 +8,7 @@ import { list, object, optional } from "../../contracts/core/codec.ts";
 import { reportedImage } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceName, shortText } from "../../contracts/core/formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX, DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
-import type { Bus } from "../../lib/bus/port.ts";
+import type { Buckets } from "../../lib/bus/port.ts";
 import { decodeEntry, type ImageGroup, type Listing, reportedValue } from "../ports/fleet_access.ts";
 
 /** Decodes only what a status says about images. Decoding a fleet's statuses in full would take longer. */
@@ -26,7 +26,7 @@ const statusImages = object({
  * statuses but few different images, so each set of images is kept in memory once. The statuses themselves are
  * discarded, except for their NATS keys, which name the devices.
  */
-export async function readImageGroups(bus: Bus): Promise<Listing<ImageGroup[]>> {
+export async function readImageGroups(bus: Buckets): Promise<Listing<ImageGroup[]>> {
   const groups = new Map<string, ImageGroup & { readonly deviceIds: string[] }>();
   const membersByKey = new Map<string, string[]>();
   await (await bus.bucket(BUCKETS.deploymentStatus)).snapshot("*.*", (entry) => {

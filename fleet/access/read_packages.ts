@@ -12,7 +12,7 @@ import {
   packageListDigest,
   versionsIn,
 } from "../../contracts/devices/package_list.ts";
-import type { Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import type { Buckets, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { decodeEntry, type Listing, reportedValue } from "../ports/fleet_access.ts";
 
 /**
@@ -29,7 +29,7 @@ const SNAPSHOT_ABOVE_SHARE = 0.8;
 const PODMAN_SOURCES = ["podman", "libpod"];
 
 /** Reads the installed versions of a source package, by device id. A device that has not reported them has no entry. */
-export async function readPackageVersions(bus: Bus, name: string): Promise<Listing<Map<string, string[]>>> {
+export async function readPackageVersions(bus: Buckets, name: string): Promise<Listing<Map<string, string[]>>> {
   const bucket = await bus.bucket(BUCKETS.devicePackages);
   const found = new Map<string, string[]>();
 

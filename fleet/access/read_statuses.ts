@@ -8,7 +8,7 @@ import { deploymentStatus } from "../../contracts/deployments/fleet_deployment.t
 import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { forEachConcurrently } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
-import type { BucketSpace, Bus, BusEntry } from "../../lib/bus/port.ts";
+import type { Buckets, BucketSpace, BusEntry } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import { silentLogger } from "../../lib/log.ts";
@@ -64,7 +64,7 @@ class Statuses {
   }
 }
 
-export async function readDeploymentStatuses(bus: Bus, space: BucketSpace | undefined, ids: readonly string[]) {
+export async function readDeploymentStatuses(bus: Buckets, space: BucketSpace | undefined, ids: readonly string[]) {
   const bucket = await bus.bucket(BUCKETS.deploymentStatus);
   const wanted = new Set(ids);
   const statuses = new Statuses();
@@ -81,7 +81,7 @@ export async function readDeploymentStatuses(bus: Bus, space: BucketSpace | unde
  * is behind, the function reads from NATS directly, so the caller promptly gets either fresh data or the real error.
  */
 export function followDeploymentStatuses(
-  bus: Bus,
+  bus: Buckets,
   space: BucketSpace | undefined,
   ids: readonly string[] | undefined,
   signal: AbortSignal,
@@ -99,7 +99,7 @@ export function followDeploymentStatuses(
   };
 }
 
-function watchStatuses(bus: Bus, filter: string) {
+function watchStatuses(bus: Buckets, filter: string) {
   const statuses = new Statuses();
   const source = bucketSource("deployment statuses", () => bus.bucket(BUCKETS.deploymentStatus), filter);
   const informer = new Informer(source, {

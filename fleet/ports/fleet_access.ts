@@ -264,6 +264,11 @@ export interface FleetAccess {
     deviceIds: readonly string[] | undefined,
     signal: AbortSignal,
   ): FleetAccess["deploymentStatuses"];
+  /**
+   * Makes repeated reads of the devices' documents and of the history download only what has changed, until the result
+   * is disposed. That costs the memory of their documents.
+   */
+  keepListings(): Disposable;
   /** A device's system upgrades and reboots: unanswered ones first, then newest first. */
   systemUpgrades(deviceId: string): Promise<Listing<readonly SystemUpgradeOnDevice[]>>;
   task(runId: string): Promise<TaskOnDevices>;

@@ -195,6 +195,9 @@ export interface Bus {
   close(): Promise<void>;
 }
 
+/** The part of a bus that a reader of buckets needs. */
+export type Buckets = Pick<Bus, "bucket">;
+
 export interface BucketUsage {
   readonly usedBytes: number;
   readonly maxBytes: number;

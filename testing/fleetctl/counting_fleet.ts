@@ -13,27 +13,22 @@ import type { MemoryBus } from "../fakes/memory_bus.ts";
 export interface Download {
   readonly bucket: BucketName;
   readonly key: string;
-  /** The size of the value. */
-  readonly bytes: number;
 }
 
-/** Opens a fleet that adds each entry that a get or a snapshot delivers to `downloads`. It takes over the bus. */
+/** Opens a fleet whose downloads are counted. It takes over the bus. */
 export async function countingFleet(bus: MemoryBus, nowMs: () => number) {
   const downloads: Download[] = [];
   const bind = bus.bucket.bind(bus);
-  bus.bucket = async (name) => counted(await bind(name), downloads);
+  bus.bucket = async (name) => countDownloads(await bind(name), downloads);
   const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
   const fleet: FleetAccess = { ...busFleet(bus, store, nowMs, bus.space), close: () => Promise.resolve() };
   return { fleet, downloads };
 }
 
-export function totalBytes(downloads: readonly Download[]): number {
-  return downloads.reduce((sum, { bytes }) => sum + bytes, 0);
-}
-
-function counted(bucket: KvBucket, downloads: Download[]): KvBucket {
+/** Makes a bucket add each entry that a get or a snapshot delivers to `downloads`. */
+export function countDownloads(bucket: KvBucket, downloads: Download[]): KvBucket {
   const [get, snapshot] = [bucket.get.bind(bucket), bucket.snapshot.bind(bucket)];
-  const count = ({ key, value }: BusEntry) => downloads.push({ bucket: bucket.name, key, bytes: value.length });
+  const count = ({ key }: BusEntry) => downloads.push({ bucket: bucket.name, key });
   bucket.get = async (key) => {
     const entry = await get(key);
     if (entry !== null) count(entry);

@@ -20,6 +20,7 @@ import {
 } from "../../testing/conformance/bus_subject.ts";
 import { testBusFaults } from "./bus_faults.ts";
 import { testBusSpace } from "./bus_space.ts";
+import { testKeptListings } from "./bus_kept_listings.ts";
 import { testBusWithoutValues } from "./bus_without_values.ts";
 
 const FLEET_SIZE = 10;
@@ -48,6 +49,7 @@ export function testBus(adapter: string, open: () => Promise<BusSubject>): void 
   testBusFaults(test);
   testBusSpace(test);
   testBusWithoutValues(test);
+  testKeptListings(test);
 }
 
 function infoBucket(world: BusSubject): Promise<KvBucket> {
