@@ -6,7 +6,7 @@ import { isStable } from "../../../contracts/rollouts/rollout_record.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
 import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/server.ts";
-import { readDeploymentRollouts } from "../../../fleet/access/read_buckets.ts";
+import { readRollouts } from "../../../fleet/access/read_buckets.ts";
 import { releaseProgress } from "../../../fleet/releases/kind.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
 import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
@@ -166,7 +166,7 @@ browserTest("one's own dashboard", async (page, t) => {
       await world.untilDeployment("menu", { ready: 2, observedGeneration: generation });
       // The dialog reads the history once, and the operator writes that later than the status.
       await waitUntil(`the history of generation ${generation}`, async () => {
-        const { found } = await readDeploymentRollouts(world.bus, "menu");
+        const { found } = await readRollouts(world.bus, "menu", "deployment-rollout");
         return found.some((record) => record.generation === generation && record.current === 2);
       }, 60_000);
     }
