@@ -98,7 +98,7 @@ restore_files() {
   while IFS= read -r path; do
     ! has_copy "$1" "$path" || put_file_like "$copies$path" "$root$path" || warn "cannot put back $path"
   done <"$2"
-  refresh_certificates "$2"
+  refresh_caches "$2"
 }
 
 restore_set() {
@@ -114,9 +114,29 @@ discard_set() {
   rm -rf -- "$root${GUARD:?}/$1"
 }
 
-# refresh_certificates FILE: rebuilds the system's list of CAs if one of the listed paths belongs to it.
-refresh_certificates() {
-  grep -q '^/usr/local/share/ca-certificates/' "$1" || return 0
-  ${root:+chroot "$root"} update-ca-certificates 9<&- || note_problem 'update-ca-certificates failed'
+# refresh_caches FILE: renews whatever the system reads in place of the listed paths.
+refresh_caches() {
+  ! grep -q '^/usr/local/share/ca-certificates/' "$1" || regenerate update-ca-certificates
+  ! grep -q '^/etc/ld\.so\.conf' "$1" || regenerate ldconfig -X
+  ! grep -Eq '^/(etc|usr/lib)/udev/hwdb\.d/' "$1" || regenerate_hardware_database
+  ! grep -q '^/etc/apparmor\.d/' "$1" || forget_apparmor_cache || note_problem "AppArmor's cache could not be emptied"
+}
+
+# regenerate COMMAND...: each of these programs replaces its file by renaming, and leaves it alone on a full disk.
+regenerate() {
+  ${root:+chroot "$root"} "$@" 9<&- || note_problem "$1 failed"
   sync --file-system -- "$root/etc"
+}
+
+# Debian keeps this database in /usr, but one in /etc takes precedence.
+regenerate_hardware_database() {
+  [ ! -e "$root/usr/lib/udev/hwdb.bin" ] || regenerate systemd-hwdb --usr update
+  [ ! -e "$root/etc/udev/hwdb.bin" ] || regenerate systemd-hwdb update
+}
+
+# AppArmor loads a compiled profile unless the source is newer, which a returned file never is. The next boot compiles them.
+forget_apparmor_cache() {
+  mount_for_writing /var || return
+  [ -d "$root/var/cache/apparmor" ] || return 0
+  find "$root/var/cache/apparmor/" -type f ! -name CACHEDIR.TAG -delete && sync --file-system -- "$root/var/cache/apparmor"
 }

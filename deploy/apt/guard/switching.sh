@@ -30,7 +30,7 @@ prepare_trial() {
 configure_settings() {
   delete_file "$root$PROBLEM"
   return_originals
-  refresh_certificates "$root$SHIPPED"
+  refresh_caches "$root$SHIPPED"
   for step in apply_grants prepare_debian_13; do
     has_recorded_package || break
     if sh "$root$PACKAGE_FOLDER/configure.sh" "$step" 2>"$work/errors" 9<&-; then

@@ -109,10 +109,11 @@ await() {
   retry_until "$await_end" "$POLL_SECONDS" "$@" || warn "going on, although $1 is still false"
 }
 
-# None of these units waits for sysinit.target, which the guard may be holding up.
+# None of these units waits for sysinit.target, which the guard may be holding up. AppArmor's unit writes the cache that a
+# rollback empties.
 are_mounts_and_clock_settled() {
   [ -z "$(systemctl show --property Job --value local-fs.target systemd-timesyncd.service fake-hwclock.service \
-    fake-hwclock-load.service)" ]
+    fake-hwclock-load.service apparmor.service)" ]
 }
 
 is_in_emergency_mode() { [ "$(property emergency.target ActiveState)" = active ]; }

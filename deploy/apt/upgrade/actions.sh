@@ -43,7 +43,7 @@ inspect_packages() {
   elif cmp -s -- "$work/packages" "$root$KEPT/packages"; then
     fire Dropped
   elif grep -qv '^installed ' "$work/packages"; then
-    cause='the device went down before dpkg had finished' left_database=$(database_checksum)
+    cause='the device went down before dpkg had finished'
     fire LeftUnfinished
   else
     fire Upgraded
@@ -52,6 +52,7 @@ inspect_packages() {
 
 inspect_upgrade() {
   await_early_boot
+  never_fail note_changed_files
   never_fail note_brought_versions
   inspect_packages
 }
@@ -144,6 +145,7 @@ restore_system() {
   [ "$is_boot_released" = no ] || schedule_reset
   restore_usr
   never_fail restore_files_and_database
+  mention_saved_edits
   boots=0
   fire Switched
 }

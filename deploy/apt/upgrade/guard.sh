@@ -4,6 +4,7 @@
 #
 # The updater carries this script, joined with its parts, and runs "keep TASK [long]", "finish" and "drop". The script copies
 # itself to $UPGRADE_GUARD, which no settings package touches, and systemd runs "guard.sh watch" from there.
+# dpkg runs "guard.sh note" while a system is kept.
 #
 # shellcheck source-path=SCRIPTDIR disable=SC2034,SC2119,SC2120 # The guard uses only a part of the installer's files.
 
@@ -55,6 +56,8 @@ here=${0%/*}
 . "$here/kept_system.sh"
 # shellcheck source=single_files.sh
 . "$here/single_files.sh"
+# shellcheck source=own_edits.sh
+. "$here/own_edits.sh"
 # shellcheck source=obstacles.sh
 . "$here/obstacles.sh"
 
@@ -64,7 +67,7 @@ OTHER_DPKG_SECONDS=300
 use_system_layer() {
   layer_folder=$UPGRADE_GUARD service=$UPGRADE_SERVICE first_state=system-accepted
   # Here, is_suspect says that a check has failed and the old system has then passed. $tries counts repeated rollbacks.
-  record_fields="$SHARED_FIELDS checks has_failed_check left_database obstacle is_long is_late usual_seconds"
+  record_fields="$SHARED_FIELDS checks has_failed_check obstacle is_long is_late usual_seconds"
   begin_upgrade ''
 }
 
@@ -73,8 +76,6 @@ begin_upgrade() {
   begin_record '' "$1"
   # The checks that passed before dpkg ran, and whether the new system has failed one of them.
   checks='' has_failed_check=no
-  # The checksum of dpkg's database, if the task has left packages unfinished.
-  left_database=''
   # Why there is no trial; see obstacles.sh.
   obstacle=''
   # Whether the trial is long, and whether the old system has not passed either; see long_trial.sh.
@@ -116,7 +117,7 @@ try_keeping() {
 # The present system has not passed a trial, so the kept one stays the rollback target.
 extend_trial() {
   never_fail skip_other_edits
-  task=$1 boots=0 left_database=''
+  task=$1 boots=0
   fire TaskKeeps
   [ "$state" = system-upgrading ] || { warn "cannot begin an upgrade in the state $state" && exit 1; }
 }
@@ -154,10 +155,11 @@ case ${1:-}:$# in
     watch
     ;;
   keep:2 | keep:3) keep "$2" "${3:-}" ;;
+  note:1) note_around_dpkg ;;
   finish:1 | drop:1)
     [ -d "$root$UPGRADE_GUARD" ] || exit 0
     lock_and_read
     "$1"
     ;;
-  *) echo 'usage: guard.sh watch | keep TASK [long] | finish | drop' >&2 && exit "$EXIT_USAGE" ;;
+  *) echo 'usage: guard.sh watch | keep TASK [long] | finish | drop | note' >&2 && exit "$EXIT_USAGE" ;;
 esac

@@ -39,13 +39,11 @@ note_brought_versions() {
   cmp -s -- "$work/brought" "$root$BROUGHT" || put_with_reserve "$work/brought" "$root$BROUGHT"
 }
 
-# Prints a value that changes with every step of dpkg, even one that was cut short.
-database_checksum() { cat -- "$DPKG_DATABASE/status" "$DPKG_DATABASE"/updates/[0-9]* 2>/dev/null | cksum; }
-
 keep_system() {
   fill_reserve
+  put_dpkg_hook
   database_checksum >"$root$KEPT/checksum"
-  link_tree "$root/usr" "$root$KEPT/usr" ! -name local
+  link_tree "$root/usr" "$root$KEPT/usr" -path ./local -prune -o
   for folder in $CARRIED; do
     rm -rf -- "$root${KEPT:?}$folder"
     install -D -m 644 /dev/null "$root$KEPT$folder/$OLD_MARK"
@@ -57,24 +55,46 @@ keep_system() {
   sync --file-system -- "$root$KEPT" "$KEPT_DATABASE"
 }
 
-# link_tree FROM TO [TEST...]: the tests of find choose among the entries at the top.
+# link_tree FROM TO [EXPRESSION...]: find's expression comes before its action, and may prune folders.
 link_tree() {
   live_tree=$1 kept_tree=$2
   shift 2
   rm -f -- "$live_tree/$OLD_MARK"
   make_folder "$kept_tree" "$live_tree"
-  find "$live_tree" -mindepth 1 -maxdepth 1 "$@" -exec cp -al -t "$kept_tree" -- {} +
-  unlink_setuid_files "$live_tree" "$kept_tree"
+  { env -C "$live_tree" find . -mindepth 1 "$@" -print0 || : >"$work/incomplete"; } | link_files "$live_tree" "$kept_tree"
   : >"$kept_tree/$OLD_MARK"
 }
 
-# unlink_setuid_files FROM TO: turns their links into copies. dpkg gives such a file the mode 600 when it replaces it.
-unlink_setuid_files() {
-  find "$2" -type f -perm /7000 -printf '%P\0' >"$work/setuid"
-  (cd -- "$1/" && xargs -0 -r cp -a --parents --remove-destination -t "$2" -- <"$work/setuid")
+# link_files FROM TO, and copy_files FROM TO: read relative paths that end with a null byte. Neither uses cp, because Rust's
+# cp drops a file's capabilities, and with --link even those of the original.
+#
+# Folders and setuid files are copied instead of linked. dpkg gives such a file the mode 600 when it replaces it.
+link_files() {
+  # shellcheck disable=SC2016 # Perl's variables
+  perl -0 -ne 'BEGIN { ($from, $to) = splice(@ARGV) }
+    END { close(STDOUT) or die "cannot write the list of files: $!\n" }
+    chomp(my $path = $_);
+    my $mode = (lstat "$from/$path")[2];
+    if (-d _ || -f _ && $mode & 07000) { print; next }
+    next if link("$from/$path", "$to/$path");
+    mkdir("$to/$`") while $path =~ m,/,g;
+    link("$from/$path", "$to/$path") or die "cannot link $from/$path: $!\n"' "$1" "$2" >"$work/unlinked"
+  copy_files "$1" "$2" <"$work/unlinked"
 }
 
-forget_system() { rm -rf --one-file-system -- "$root${KEPT:?}" "${KEPT_DATABASE:?}"; }
+# tar exits with 1 if a file has changed meanwhile. The mark "incomplete" tells of a failure at the head of a pipe.
+copy_files() {
+  { exact_tar -c -C "$1/" --no-recursion --null -T - || [ $? = 1 ] || : >"$work/incomplete"; } |
+    exact_tar -xp -C "$2" --delay-directory-restore --warning=no-timestamp
+  [ ! -e "$work/incomplete" ]
+}
+
+exact_tar() { tar -f - --format=posix --numeric-owner --xattrs --xattrs-include='*' "$@"; }
+
+forget_system() {
+  delete_file "$root$DPKG_HOOK"
+  rm -rf --one-file-system -- "$root${KEPT:?}" "${KEPT_DATABASE:?}"
+}
 
 # exchange A B: swaps two folders at once, with renameat2 and RENAME_EXCHANGE. mv can do that only since Debian 13.
 exchange() {
@@ -122,6 +142,7 @@ restore_files_and_database() {
   if mount_for_writing /var && { mount_for_writing /opt || [ "$tries" != 0 ]; }; then
     is_old_tree "$KEPT_DATABASE/dpkg" || { rm -f -- "$DPKG_DATABASE/$OLD_MARK" && return 0; }
     restore_single_files '/(etc|opt|var)(/.*)?'
+    never_fail forget_apparmor_cache
     restore_tree "$DPKG_DATABASE" "$KEPT_DATABASE/dpkg"
   else
     restore_single_files '/etc/.*'

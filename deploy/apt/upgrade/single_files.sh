@@ -3,8 +3,6 @@
 #
 # A listing has a line "PATH<tab>KIND MODE OWNER ..." for each file, link and folder. In $KEPT:
 #   before    the listing of the kept system, whose copies are in "files"
-#   seen      the listing from which the next changes count, and in "checksum" the state of dpkg's database at that time
-#   changed   the paths that dpkg and its scripts have changed until then
 #   links     the links in /opt that no package owns, but that lead to a package's files in the kept system
 
 BOOT_PATHS='/boot /vmlinuz /vmlinuz.old /initrd.img /initrd.img.old'
@@ -14,11 +12,11 @@ SCRIPT_RECORDS='/var/lib/apt/extended_states /var/cache/debconf /var/lib/ucf /va
 /var/lib/initramfs-tools /var/lib/systemd/deb-systemd-helper-enabled /var/lib/systemd/deb-systemd-user-helper-enabled'
 # These paths stay, with everything below them. A new account may own files in /var, so its number must stay taken.
 STAYING='/etc/(passwd|group|g?shadow|sub[ug]id)-?|/etc/\.git'
-STAYING="$STAYING|$CONFIG|$GUARD|$UPGRADE_GUARD|/etc/systemd/(.*/)?(fleet-|\\.?harmony-)[^/]*"
+STAYING="$STAYING|$CONFIG|$GUARD|$UPGRADE_GUARD|/etc/dpkg/dpkg\\.cfg\\.d/harmony-[^/]*|/etc/systemd/(.*/)?(fleet-|\\.?harmony-)[^/]*"
 # GRUB's modules must match the loader in the boot sector.
 STAYING="$STAYING|/boot/(efi|firmware)|/boot/grub/(grubenv|[^/]*/[^/]*)"
-# These files are large, and replaced by renaming, so a hard link keeps them.
-LINKED_PATTERN='/boot/(vmlinu|initrd|System\.map).*|/opt/.*'
+# These files are large, so they get no checksum, and a hard link keeps them where it can.
+LARGE_PATTERN='/boot/(vmlinu|initrd|System\.map).*|/opt/.*'
 
 # matching PATTERN, and not_matching PATTERN: filter the paths on standard input.
 matching() { grep -Eax -e "$1" || [ $? = 1 ]; }
@@ -52,7 +50,7 @@ links_to_packages() {
 checksums_of_files() (
   cd -- "$root/"
   # shellcheck disable=SC2016 # Perl's variables
-  not_matching "$LINKED_PATTERN" | perl -nle 'print ".$_" if lstat(".$_") && -f _' |
+  not_matching "$LARGE_PATTERN" | perl -nle 'print ".$_" if lstat(".$_") && -f _' |
     xargs -r -d '\n' cksum -- 2>/dev/null || [ $? = 123 ]
 )
 
@@ -97,10 +95,14 @@ folders_in() { awk -F '\t' '$2 ~ /^folder/ { print $1 }' "$1"; }
 # differences LISTING LISTING: prints the paths that have changed, appeared or gone.
 differences() { sort -- "$1" "$2" | uniq -u | cut -f 1 | sort -u; }
 
-# Reads paths, and prints those that are kept by a hard link. That needs the root file system.
+# Reads paths, and prints those that are kept by a hard link. That needs the root file system, and a file that is replaced
+# by renaming. initramfs-tools does that, but dracut rewrites its image in place.
 linkable() {
+  rewritten='/boot/initrd.*'
+  [ ! -e "$root/usr/sbin/mkinitramfs" ] || [ -e "$root/usr/bin/dracut" ] || rewritten=''
   # shellcheck disable=SC2016 # Perl's variables
-  matching "$LINKED_PATTERN" | perl -nle 'BEGIN { $root = shift } print if (lstat "$root$_")[0] == (stat "$root/")[0]' "$root"
+  matching "$LARGE_PATTERN" | not_matching "$rewritten" |
+    perl -nle 'BEGIN { $root = shift } print if (lstat "$root$_")[0] == (stat "$root/")[0]' "$root"
 }
 
 # Writes the present listing to $work/before, and its files to $work/linked and $work/copied.
@@ -114,61 +116,21 @@ keep_single_files() {
   package_paths_in_opt | links_to_packages >"$root$KEPT/links"
   plan_single_files
   mkdir -- "$root$KEPT/files"
-  copy_paths --link <"$work/linked"
-  unlink_setuid_files "$root" "$root$KEPT/files"
-  copy_paths <"$work/copied"
+  relative_paths <"$work/linked" | link_files "$root" "$root$KEPT/files"
+  folders_in "$work/before" | sort - "$work/copied" | relative_paths | copy_files "$root" "$root$KEPT/files"
   cp -- "$work/before" "$root$KEPT/before"
   ln -- "$root$KEPT/before" "$root$KEPT/seen"
   : >"$root$KEPT/changed"
 }
 
-copy_paths() { cut -c 2- | (cd -- "$root/" && xargs -r -d '\n' cp -a --parents "$@" -t "$root$KEPT/files" --); }
-
-has_dpkg_run_since() { [ -e "$DPKG_DATABASE/status" ] && [ "$(database_checksum)" != "$1" ]; }
-has_dpkg_run() { has_dpkg_run_since "$(cat "$root$KEPT/checksum")"; }
-
-# What has changed while dpkg did nothing, as during a download or between two tasks, is not the upgrade's work.
-skip_other_edits() {
-  list_single_files >"$work/now"
-  is_dpkg_idle || return 0
-  if has_dpkg_run; then
-    note_changed_files
-  else
-    cmp -s -- "$work/now" "$root$KEPT/seen" || put_copy "$work/now" "$root$KEPT/seen"
-  fi
-}
-
-# Prints the paths in which $work/now differs from the last noted listing. Weeks may lie between a failed dpkg and root's
-# repair, so then only those paths count that people do not edit, and the files that dpkg had left waiting.
-unnoted_changes() {
-  differences "$root$KEPT/seen" "$work/now" >"$work/different"
-  if [ -n "$left_database" ] && has_dpkg_run_since "$left_database"; then
-    matching "$BOOT_PATTERN|/(opt|var|etc/alternatives)/.*|/etc/ld\\.so\\.cache" <"$work/different"
-    sed -n 's/\.dpkg-new$//p' "$work/different"
-  else
-    cat "$work/different"
-  fi
-}
-
-note_changed_files() {
-  database_checksum >"$work/checksum"
-  list_single_files >"$work/now"
-  unnoted_changes | sort -u - "$root$KEPT/changed" >"$work/changed"
-  put_copy "$work/changed" "$root$KEPT/changed"
-  put_copy "$work/now" "$root$KEPT/seen"
-  put_copy "$work/checksum" "$root$KEPT/checksum"
-}
+relative_paths() { cut -c 2- | tr '\n' '\0'; }
 
 # plan_rollback PATTERN: of the paths that match, writes those that must return to $work/returning, and those that must go
 # to $work/added-files and $work/added-folders. It writes nothing to the disk.
 plan_rollback() {
   list_single_files >"$work/now"
-  unnoted_changes >"$work/later"
-  {
-    cat "$root$KEPT/changed"
-    # A switch of settings may have rebuilt the boot files from the new packages.
-    if has_dpkg_run; then cat "$work/later"; else matching "$BOOT_PATTERN" <"$work/later"; fi
-  } | matching "$1" >"$work/candidates"
+  paths_to_take_back >"$work/taken-back"
+  matching "$1" <"$work/taken-back" >"$work/candidates"
   emptied_key_files <"$work/candidates" >"$work/emptied"
   without "$work/emptied" <"$work/candidates" >"$work/changed"
   files_in "$root$KEPT/before" >"$work/old-files"
@@ -209,7 +171,9 @@ return_files() {
 
 # restore_single_files PATTERN: deletions go first, because a file may have to take the place of a folder.
 restore_single_files() {
+  lock_notes
   plan_rollback "$1"
+  never_fail save_edits
   delete_added
   return_folders
   return_files <"$work/returning" || :
@@ -222,7 +186,9 @@ restore_single_files() {
 restore_boot_files() {
   [ -d "$root/boot" ] || return 0
   mount_for_writing /boot
+  lock_notes
   plan_rollback "$BOOT_PATTERN"
+  never_fail save_edits
   return_folders
   for step in matching not_matching; do
     "$step" '/boot/(vmlinu[xz]|initrd\.img|dtb)-.*' <"$work/returning" | return_files

@@ -1,6 +1,6 @@
 /** Cuts the power at each sync of the guard of a system upgrade. The lab cuts a real disk. */
 import { assert, assertEquals } from "@std/assert";
-import { badPackages, OFFLINE, test, type TrialDevice } from "../../integration/apt/trial_device.ts";
+import { badPackages, OFFLINE, test, type TrialDevice, UPGRADE_GUARD } from "../../integration/apt/trial_device.ts";
 
 /** Runs the step once for each of its syncs, each time from the same disk, and lets the device recover. */
 async function cutAtEachSync(
@@ -34,7 +34,13 @@ test("a power cut at any step of keeping or undoing a system ends with the whole
   await cutAtEachSync(device, () => space.run("sh", "guard.sh", "keep", crypto.randomUUID()), recover);
   await space.dpkg("--install", "new.deb");
   await cutAtEachSync(device, () => space.run("sh", "guard.sh", "finish"), recover);
-  await cutAtEachSync(device, () => device.boot(OFFLINE), recover);
+  const cached = "device/var/cache/apparmor/0a1b.0/dhclient";
+  space.write({ "device/etc/network.cfg": "edited", [cached]: "new" });
+  await cutAtEachSync(device, () => device.boot(OFFLINE), async () => {
+    await recover();
+    const saved = space.find(`${UPGRADE_GUARD}/edits/${device.task}/etc/network.cfg`);
+    assertEquals([saved, space.has(cached)], ["edited", false]);
+  });
   await cutAtEachSync(device, () => device.boot(), recover);
 });
 

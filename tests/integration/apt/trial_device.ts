@@ -13,6 +13,7 @@ export const UPGRADE_GUARD = "device/etc/harmony-fleet-upgrade";
 export const KEPT = "device/.harmony-fleet-kept";
 export const OFFLINE: Boot = { agentReadyS: NEVER, repositoryS: NEVER };
 const SERVICE_LINK = "device/etc/systemd/system/sysinit.target.wants/fleet-upgrade-trial.service";
+const DPKG_HOOK = "device/etc/dpkg/dpkg.cfg.d/harmony-fleet-upgrade";
 const DROP_IN = "device/etc/systemd/system/fleet-settings-trial.service.d/harmony-fleet-upgrade.conf";
 
 /** The new version's postinst overwrites each of these files, and a rollback leaves them so. */
@@ -73,11 +74,14 @@ export class TrialDevice {
       "new/DEBIAN/postinst": POSTINST,
       "device/etc/apt/apt.conf.d/empty": "",
       "device/etc/apt/preferences.d/empty": "",
+      "device/etc/dpkg/dpkg.cfg.d/empty": "",
       "device/usr/lib/os-release": "VERSION_CODENAME=bookworm\n",
     });
     space.remove("settings/files");
     space.fake("bin/systemd-detect-virt", "bin/systemd-run", "bin/df");
     await device.sh(`${BUILD_PACKAGES}; ln -s usr/lib device/lib; ln -s boot/vmlinuz-old device/vmlinuz`);
+    // With --root, dpkg reads no configuration of the device, but it does read the file in its user's home.
+    await device.sh(`mkdir -p device/root; ln -s ../../${DPKG_HOOK} device/root/.dpkg.cfg`);
     assertEquals((await space.dpkg("--install", "old.deb")).code, 0);
     return device;
   }
@@ -99,7 +103,7 @@ export class TrialDevice {
 
   /** What the guard must delete once it has a verdict, and has not deleted. */
   get leftovers(): string[] {
-    const paths = [KEPT, "device/var/lib/dpkg.kept", SERVICE_LINK, `${UPGRADE_GUARD}/reserve`];
+    const paths = [KEPT, "device/var/lib/dpkg.kept", SERVICE_LINK, DPKG_HOOK, `${UPGRADE_GUARD}/reserve`];
     return paths.filter((path) => this.space.has(path));
   }
 
