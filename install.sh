@@ -88,6 +88,7 @@ install() {
   remove "$STATE/updater/package/passed"
   accept_proven_settings
   put_programs
+  put_default_upgrade_trial
   put_configuration
   put_proxy
   put_apt_login

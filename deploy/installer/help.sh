@@ -82,10 +82,11 @@ change no other setting):
 
 system upgrades (remembered for later runs; these options change no other
 setting):
-  --upgrade-trial            undo the packages of a system upgrade if the device
-                             is not back within ten minutes of its reboot
-  --no-upgrade-trial         keep them in any case, as a new device does, and
-                             forget which versions were undone
+  --upgrade-trial            undo the packages of a system upgrade that cuts the
+                             device off; the default for a new device, except
+                             for a Raspberry Pi
+  --no-upgrade-trial         keep them in any case, and forget which versions
+                             were undone
 
 proxy for agent, updater, apt and Podman (remembered for later runs; these
 options change no other setting):

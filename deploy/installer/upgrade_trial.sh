@@ -4,6 +4,19 @@
 # then gives a Raspberry Pi no trial, and reports no problem on a device that can never have one. For an updater of
 # 0.5.0, any mark turns the trial on.
 
+# A new device has the trial, unless root chooses otherwise.
+put_default_upgrade_trial() {
+  [ -z "$upgrade_trial" ] && [ ! -e "$root$UPGRADE_TRIAL_MARK" ] && ! was_installed || return 0
+  echo default >"$work/upgrade-trial"
+  put_file "$work/upgrade-trial" "$UPGRADE_TRIAL_MARK" 644 root:root ''
+}
+
+# The agent's link is an installation's last file. --uninstall removes it, but keeps what the programs have stored.
+was_installed() {
+  [ -L "$root$AGENT_LINK" ] ||
+    find "$root$STATE/agent" "$root$STATE/updater" -type f ! -name "${JOIN_TOKEN##*/}" 2>/dev/null | grep -q .
+}
+
 put_upgrade_trial() {
   case $upgrade_trial in
     on) put_file /dev/null "$UPGRADE_TRIAL_MARK" 644 root:root '' ;;

@@ -173,11 +173,15 @@ export class LabFleet implements AsyncDisposable {
     return systemArchitecture(this.device.system);
   }
 
-  /** The options with which install.sh is told what the device is and where its servers are. */
+  /**
+   * The options with which install.sh is told what the device is and where its servers are. They turn off the upgrade
+   * trial, which would slow down every system upgrade. A later `--upgrade-trial` overrides that.
+   */
   get configuration(): string {
     const server = this.fleet.server.url.replace("127.0.0.1", this.kind.hostAddress);
     const login = `--nats-user ${DEVICE_ID} --nats-password-file ${SHARE}/nats-password`;
-    return `--device-id ${DEVICE_ID} --nats-server ${server} ${login} --artifact-ca-file ${SHARE}/ca.pem`;
+    const trial = this.#baseline.commit === undefined ? " --no-upgrade-trial" : "";
+    return `--device-id ${DEVICE_ID} --nats-server ${server} ${login} --artifact-ca-file ${SHARE}/ca.pem${trial}`;
   }
 
   /** As a person would: install.sh from a release folder. Then bounds are lowered, which no person does. */

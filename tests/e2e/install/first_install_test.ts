@@ -43,6 +43,7 @@ for (const shell of await shells()) {
         "/etc/harmony-fleet/agent.json": "640",
         "/etc/harmony-fleet/updater.json": "640",
         "/etc/harmony-fleet/nats-password": "640",
+        "/etc/harmony-fleet/upgrade-trial": "644",
         "/usr/lib/harmony-fleet": "755",
         [AGENT]: "755",
         [UPDATER]: "755",

@@ -210,6 +210,7 @@ Deno.test("install.sh --uninstall keeps configuration and data, --purge does not
       "/etc/harmony-fleet/agent.json",
       "/etc/harmony-fleet/nats-password",
       "/etc/harmony-fleet/updater.json",
+      "/etc/harmony-fleet/upgrade-trial",
       "/var/lib/harmony-fleet",
       "/var/lib/harmony-fleet/agent",
       "/var/lib/harmony-fleet/home",

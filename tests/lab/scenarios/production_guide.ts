@@ -125,6 +125,7 @@ async function followGuide(lab: LabFleet, form: BinaryForm): Promise<void> {
   assertMatch(await follow(server, next("server")), /hello\/app .* running .*\s*$/);
   const deviceId = (await type(server, "fleetctl get devices -o name")).replace("device/", "");
   await follow(server, next("server", deviceId));
+  await shows(server, `fleetctl describe device ${deviceId}`, /^Upgrade trial: +on$/m);
 
   await build("next");
   // The page names this command for a server whose package lists are missing.
