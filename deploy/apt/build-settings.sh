@@ -62,6 +62,7 @@ copy_files() {
     { [ ! -e "$folder/files/$name" ] && [ ! -L "$folder/files/$name" ]; } ||
       die "cannot use $folder/files/$name: settings may not replace this file, which install.sh writes"
   done
+  mkdir -p -- "$tree"
   cp -RP -- "$folder/files/." "$tree"
   drop_backups
   check_secrets

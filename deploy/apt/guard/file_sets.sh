@@ -43,8 +43,12 @@ make_folder() {
 
 # put_copy FROM TO: replaces a file or a link at once. Programs that read a whole folder ignore the temporary name.
 put_copy() {
-  cp -aT --remove-destination -- "$1" "$2.dpkg-new" || return
-  [ -L "$1" ] || sync -- "$2.dpkg-new" || return
+  if [ -L "$1" ]; then
+    # The Rust cp of Debian 13 would change the mode of the link's target.
+    ln -sfT -- "$(readlink -- "$1")" "$2.dpkg-new" && chown -h -- "$(stat -c %u:%g -- "$1")" "$2.dpkg-new"
+  else
+    cp -aT --remove-destination -- "$1" "$2.dpkg-new" && sync -- "$2.dpkg-new"
+  fi || return
   mv -fT -- "$2.dpkg-new" "$2" && sync -- "${2%/*}/"
 }
 
