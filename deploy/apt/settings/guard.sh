@@ -48,6 +48,8 @@ here=${0%/*}
 . "$here/../guard/next_task.sh"
 # shellcheck source=../guard/system.sh
 . "$here/../guard/system.sh"
+# shellcheck source=../guard/grants.sh
+. "$here/../guard/grants.sh"
 
 # If this fails, dpkg unpacks nothing.
 before_unpack() {
@@ -57,6 +59,7 @@ before_unpack() {
   discard_set aborted
   note_debian_12
   adopt_unguarded_files
+  adopt_unrecorded_grants
   printf '%s\n' "$GUARD/record" "$SHIPPED" "$(index_of originals)" >"$work/bookkeeping"
   save_files aborted "$work/bookkeeping"
   put_copy "$0" "$root$GUARD/guard.sh"
@@ -131,12 +134,14 @@ before_removal() {
   : >"$root$SHIPPED"
   save_originals
   save_boot_inputs "$root$(index_of originals)"
+  keep_removed_package
 }
 
 after_removal() {
   [ -d "$root$GUARD" ] || return 0
   lock_and_read
   return_originals
+  never_fail end_grants
   rebuild_boot_files || :
   disable_service
   delete_file "$root$UNITS/$service"
