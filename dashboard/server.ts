@@ -13,6 +13,7 @@ import { etag } from "hono/etag";
 import { errorText, FleetError } from "../contracts/core/errors.ts";
 import { RESOURCE_KINDS, type ResourceKind } from "../contracts/resources/resource.ts";
 import type { FleetAccess } from "../fleet/ports/fleet_access.ts";
+import { systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
 import icon from "./browser/icon.svg" with { type: "text" };
 import script from "./browser/live.js" with { type: "text" };
@@ -20,8 +21,18 @@ import pageStyle from "./browser/page.css" with { type: "text" };
 import partStyle from "./browser/parts.css" with { type: "text" };
 import chartStyle from "./browser/charts.css" with { type: "text" };
 import { KeyGuard, proxiedPerson, requireLoopbackName, requireSameOrigin } from "./guards.ts";
-import { type Action, actionPath, ACTIONS, APPLY, RESTART, type RunCommand, START_RUN } from "./model/actions.ts";
+import {
+  type Action,
+  actionPath,
+  ACTIONS,
+  APPLY,
+  type Manifests,
+  RESTART,
+  type RunCommand,
+  START_RUN,
+} from "./model/actions.ts";
 import { LiveFleet } from "./model/live_fleet.ts";
+import { Previews } from "./model/previews.ts";
 import { Visit } from "./model/visit.ts";
 import { actionPage } from "./pages/action.ts";
 import { devicesPage } from "./pages/devices.ts";
@@ -29,7 +40,7 @@ import { logsPage } from "./pages/logs.ts";
 import { nowPage } from "./pages/now.ts";
 import { listPage, resourcePage } from "./pages/resource.ts";
 import { runsPage } from "./pages/runs.ts";
-import { layout, messagePage, type Page, withRelativeLinks } from "./parts/layout.ts";
+import { layout, messagePage, type Page, type Redirect, withRelativeLinks } from "./parts/layout.ts";
 import { KIND_PATHS } from "./parts/markup.ts";
 
 /** Maximum size of a submitted form, in bytes. Larger manifests belong in files. */
@@ -43,16 +54,27 @@ export interface Abilities {
   readonly canSupport: boolean;
 }
 
+/** A person who may run commands. */
+interface Actor {
+  /** The name that the login proxy gives. It is empty on one person's dashboard. */
+  readonly person: string;
+  readonly run: RunCommand;
+}
+
 /** Whoever has sent a request. */
 interface Visitor extends Abilities {
-  readonly run?: RunCommand;
+  readonly actor?: Actor;
   /** Why a help desk's dashboard offers this visitor nothing. */
   readonly problem?: string;
 }
 
 const READER: Visitor = { canAct: false, canSupport: false };
 
-type Render<Extra extends unknown[] = []> = (visit: Visit, c: Context, ...extra: Extra) => Page | Promise<Page>;
+type Render<Extra extends unknown[] = []> = (
+  visit: Visit,
+  c: Context,
+  ...extra: Extra
+) => Page | Promise<Page | Redirect>;
 
 interface DashboardOptions {
   readonly host: string;
@@ -61,7 +83,7 @@ interface DashboardOptions {
   /** The name that distinguishes this fleet from others, in each page's header and title. */
   readonly fleetName: string;
   /** The access key and command runner of one person's dashboard. */
-  readonly personal?: Abilities & { readonly key: string; readonly run: RunCommand };
+  readonly personal?: Abilities & { readonly key: string; readonly run: RunCommand; readonly manifests: Manifests };
   /** Lets a team's dashboard, which is otherwise read-only, offer logs and restarts to whomever its proxy names. */
   readonly helpDesk?: { readonly proxySecret: string; readonly runAs: (person: string) => RunCommand } | undefined;
   /** Whether to accept any host name, and not only loopback. */
@@ -166,21 +188,16 @@ export class Dashboard implements AsyncDisposable {
       requireSameOrigin,
       bodyLimit({ maxSize: DASHBOARD_FORM_MAX_BYTES, onError: (c) => c.text(tooLarge, 413) }),
     );
-    // A double click submits a form twice, so identical requests share one running command. Different forms run
-    // concurrently, because a restart on a silent device takes minutes, and must not delay an undo.
-    const running = new Map<string, Promise<Page>>();
+    const previews = new Previews(systemClock);
     const add = (action: Action, kind?: ResourceKind) =>
       app.on(
         ["GET", "POST"],
         actionPath(action) + (kind ? "/:name" : ""),
-        this.#commandHandler(action === RESTART ? "canSupport" : "canAct", async (visit, c, run) => {
-          const request = { action, run, target: kind && { kind, name: c.req.param("name") ?? "" } };
-          if (c.req.method !== "POST") return await actionPage(visit, request);
-          const form = new URLSearchParams(await c.req.text());
-          const key = `${c.req.path}?${form}`;
-          const page = running.get(key) ?? actionPage(visit, request, form).finally(() => running.delete(key));
-          running.set(key, page);
-          return await page;
+        this.#commandHandler(action === RESTART ? "canSupport" : "canAct", async (visit, c, { person, run }) => {
+          const target = kind && { kind, name: c.req.param("name") ?? "" };
+          const posted = c.req.method === "POST" ? new URLSearchParams(await c.req.text()) : undefined;
+          const manifests = this.#options.personal?.manifests;
+          return await actionPage({ visit, action, target, previews, person, run, manifests }, posted);
         }),
       );
     for (const kind of RESOURCE_KINDS) for (const action of ACTIONS[kind]) add(action, kind);
@@ -188,23 +205,24 @@ export class Dashboard implements AsyncDisposable {
     add(RESTART, "Device");
     app.get(
       "/devices/:name/logs",
-      this.#commandHandler("canSupport", (visit, c, run) => logsPage(visit, c.req.param("name") ?? "", run)),
+      this.#commandHandler("canSupport", (visit, c, { run }) => logsPage(visit, c.req.param("name") ?? "", run)),
     );
   }
 
   #visitorOf(c: Context): Visitor {
     const { helpDesk, personal } = this.#options;
-    if (helpDesk === undefined) return personal ?? READER;
+    if (personal) return { ...personal, actor: { person: "", run: personal.run } };
+    if (helpDesk === undefined) return READER;
     const person = proxiedPerson(c, helpDesk.proxySecret);
     if ("problem" in person) return { ...READER, ...person };
-    return { canAct: false, canSupport: true, run: helpDesk.runAs(person.name) };
+    return { canAct: false, canSupport: true, actor: { person: person.name, run: helpDesk.runAs(person.name) } };
   }
 
   /** Handles a page that runs a command, and refuses visitors who lack the ability. */
-  #commandHandler(ability: keyof Abilities, render: Render<[run: RunCommand]>): (c: Context) => Promise<Response> {
+  #commandHandler(ability: keyof Abilities, render: Render<[actor: Actor]>): (c: Context) => Promise<Response> {
     return this.#pageHandler((visit, c) => {
       const visitor = this.#visitorOf(c);
-      if (visitor[ability] && visitor.run) return render(visit, c, visitor.run);
+      if (visitor[ability] && visitor.actor) return render(visit, c, visitor.actor);
       return {
         ...messagePage(403, "Not allowed", "Your login may not do that. Ask an administrator."),
         isStatic: true,
@@ -218,7 +236,7 @@ export class Dashboard implements AsyncDisposable {
       const visit = this.#live && new Visit(this.#live, new URL(c.req.url), canAct, canSupport);
       if (problem !== undefined) visit?.notes.add(`Logs and restarts are off, because ${problem}`);
       const page = visit ? await render(visit, c) : messagePage(503, "Cannot read the fleet yet", this.waitingFor);
-      return await this.#respond(c, page, visit);
+      return "location" in page ? c.redirect(page.location, 303) : await this.#respond(c, page, visit);
     };
   }
 

@@ -59,7 +59,9 @@ async function update() {
     return "Your login has ended; reload the page.";
   }
   const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
-  if (!fresh.querySelector("[data-poll-ms] > #page")) return `The server answers with status ${response.status}.`;
+  if (!fresh.querySelector("body > #page")) return `The server answers with status ${response.status}.`;
+  // A command that was running has ended, and the page of its result does not poll.
+  if (!fresh.body.dataset.pollMs) return location.reload();
   patch(document.getElementById("page"), fresh.getElementById("page"));
   etag = response.headers.get("etag");
   if (document.title !== fresh.title) spoken.textContent = document.title = fresh.title;

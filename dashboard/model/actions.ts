@@ -13,6 +13,7 @@ import { pendingRemoval } from "../../fleet/deployments/removal.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { activeStop } from "../../fleet/schedules/schedule_plan.ts";
 import { type ShellCommand, shellWords } from "../../lib/shell_command.ts";
+import type { Stamp, Subject } from "./stamps.ts";
 
 export interface CommandLine {
   /** The arguments, without the program's name. */
@@ -20,9 +21,19 @@ export interface CommandLine {
   readonly stdin: string;
   /** The devices that the dashboard has cached. A dry run uses them instead of reading a large fleet again. */
   readonly devices?: Device[] | undefined;
+  /** The resources as the preview found them. The command writes none that somebody else has changed since. */
+  readonly stamps?: readonly Stamp[];
 }
 
-interface CommandResult {
+/** What a dry run of `apply` reports if the command would refuse without `--yes`. */
+export interface YesNeed {
+  /** What must be confirmed, worded to follow "because". */
+  readonly reasons: readonly string[];
+  /** The deployments whose containers `--yes` removes at once, instead of after an hour. */
+  readonly undelayed: readonly string[];
+}
+
+export interface CommandResult {
   readonly ok: boolean;
   /** The command's standard output. */
   readonly output: string;
@@ -30,6 +41,15 @@ interface CommandResult {
   readonly notes: string;
   /** Standard output and standard error together, in the order in which the command printed them. */
   readonly text: string;
+  readonly yesNeed?: YesNeed;
+}
+
+/** Reads and writes manifests, as `fleetctl` does. */
+export interface Manifests {
+  /** Returns the resources of a manifest's valid documents. */
+  subjectsOf(text: string): Subject[];
+  /** Returns a resource's manifest, with nothing redacted. `apply` refuses it once the resource's spec has changed. */
+  textOf(resource: ResourceOf[ResourceKind]): string;
 }
 
 /** Runs a `fleetctl` command line on behalf of the visitor. */
@@ -43,6 +63,8 @@ export interface ActionField {
   readonly required?: true;
   /** Set if the user does not type the value, but picks it with a button after the command has asked for a choice. */
   readonly chosen?: true;
+  /** Set if the value names a resource of this kind, whose change outdates a preview. */
+  readonly names?: ResourceKind;
   /** Whether each comma-separated value becomes an argument of its own. */
   readonly repeats?: true;
   /**
@@ -64,12 +86,18 @@ export interface Action<R = never> {
   /** Set if the command has neither `--dry-run` nor `--yes`. `effect` is then the whole preview. */
   readonly noDryRun?: true;
   readonly destructive?: true;
+  /** Why the command can take long, for the page that waits for it. */
+  readonly slowness?: string;
   /** Whether to offer the action for a resource in its current state. By default the action is always offered. */
   readonly applies?: (resource: R, nowMs: number) => boolean;
 }
 
 function deleteAction(kind: ResourceKind, effect: string): Action<unknown> {
   return { command: `delete ${KINDS[kind].singular}`, label: "Delete", effect, destructive: true };
+}
+
+export function isDeletion({ command }: Action): boolean {
+  return command.startsWith("delete ");
 }
 
 /** The generation that an undo goes back to, if the last stable version is not the only choice. */
@@ -225,7 +253,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       command: "device replace",
       label: "Replace",
       effect: "The successor gets its groups, labels and own secrets, and this device is retired.",
-      fields: [{ name: "operand", label: "Successor", required: true }],
+      fields: [{ name: "operand", label: "Successor", required: true, names: "Device" }],
       applies: isInService,
     },
     {
@@ -253,6 +281,7 @@ export const RESTART: Action = {
   verb: "Restart a container on",
   effect: "The container stops, even if it is frozen, and starts again with its files. That does not count as a crash.",
   fields: [{ name: "operand", label: "Container", hint: "Such as web/nginx.", required: true }],
+  slowness: "The device has not answered yet. If it is frozen or on a slow link, that can take over two minutes.",
   noDryRun: true,
 };
 
@@ -261,7 +290,7 @@ export const START_RUN: Action = {
   label: "Start a task",
   effect: "It upgrades all packages on these devices, canaries first, and may reboot them. You cannot undo it.",
   fields: [
-    { name: "operand", label: "Name", required: true },
+    { name: "operand", label: "Name", required: true, names: "TaskRun" },
     { name: "group", label: "Groups", hint: "Separated by commas.", required: true, repeats: true },
     { name: "selector", label: "Labels", hint: "Such as site=lab. Default every device in the groups.", repeats: true },
     { name: "deadline", label: "Deadline", hint: "From 60s to 7d. Default 6h." },
@@ -286,6 +315,14 @@ export function actionsFor<K extends ResourceKind>(kind: K, resource: ResourceOf
 function valuesOf({ name, repeats }: ActionField, form: URLSearchParams): string[] {
   const typed = form.get(name) ?? "";
   return (repeats ? typed.split(",") : [typed]).map((value) => value.trim()).filter(Boolean);
+}
+
+/** Returns an action's target, and the other resources that its form names. */
+export function namedSubjects({ fields = [] }: Action, target: Subject | undefined, form: URLSearchParams): Subject[] {
+  const named = fields.flatMap(({ names: kind, ...field }) =>
+    kind ? valuesOf(field, form).map((name) => ({ kind, name })) : []
+  );
+  return target ? [target, ...named] : named;
 }
 
 /**

@@ -1,161 +1,316 @@
 /**
  * The pages that an action's button leads to: a form if the command needs input, then a preview with a confirmation
- * question, then the result.
+ * question, then the result. The result has an address of its own, so reloading it runs nothing.
  *
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
-import { readSkippedVersion } from "../../fleet/kinds/served_versions.ts";
 import { familiarName } from "../../fleet/devices/listing/familiar_names.ts";
-import { withDetail } from "../../fleet/display/format.ts";
-import { KINDS } from "../../fleet/kinds/registry.ts";
+import { someNames, withDetail } from "../../fleet/display/format.ts";
+import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
+import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import { readSkippedVersion } from "../../fleet/kinds/served_versions.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";
-import type { ResourceOf, StagedResource } from "../../fleet/ports/resource_store.ts";
+import type { StagedResource } from "../../fleet/ports/resource_store.ts";
+import { pause } from "../../lib/async.ts";
+import { systemClock } from "../../lib/deadline.ts";
 import {
   type Action,
   type ActionField,
+  actionPath,
+  APPLY,
+  type CommandLine,
   commandLine,
+  type CommandResult,
   formProblem,
+  isDeletion,
   isRemovalPending,
+  type Manifests,
+  namedSubjects,
   RESTART,
   type RunCommand,
   shellText,
   START_RUN,
   UNDO_GENERATION,
+  type YesNeed,
 } from "../model/actions.ts";
 import { inFormTerms } from "../model/form_terms.ts";
+import type { Preview, Previews } from "../model/previews.ts";
+import { readStamps, type Subject } from "../model/stamps.ts";
 import type { Visit } from "../model/visit.ts";
 import { copyable, lines } from "../parts/blocks.ts";
-import { heading, messagePage, type Page } from "../parts/layout.ts";
-import { h, KIND_PATHS, logsPath, type MarkupContent, resourcePath, verbatim } from "../parts/markup.ts";
+import { heading, type Page, type Redirect } from "../parts/layout.ts";
+import {
+  h,
+  KIND_PATHS,
+  logsPath,
+  type MarkupContent,
+  parseSubject,
+  resourcePath,
+  verbatim,
+  withQuery,
+} from "../parts/markup.ts";
+
+/** How long a confirmation waits for its command, in ms, before it leads to a page that says that it is running. */
+const RESULT_WAIT_MS = 2_000;
 
 interface ActionRequest {
+  readonly visit: Visit;
   readonly action: Action;
   /** The resource to act on. Undefined if the action creates something. */
-  readonly target: { readonly kind: ResourceKind; readonly name: string } | undefined;
+  readonly target: Subject | undefined;
+  readonly previews: Previews;
+  /** Who is asking. Nobody else can confirm or see this person's previews. */
+  readonly person: string;
   readonly run: RunCommand;
+  /** Absent on a dashboard that cannot apply manifests. */
+  readonly manifests: Manifests | undefined;
 }
 
-/**
- * Returns a stamp of the resource's state, which ties a confirmation to the preview that the user saw. The stamp
- * ignores counts. It changes with the spec, the rollout hold or a pending removal, and the user must then confirm
- * again.
- */
-function confirmationStamp(resource: ResourceOf[ResourceKind] | undefined): string {
-  if (resource === undefined) return "new";
-  const rolloutHoldId = isStaged(resource) ? resource.status?.rollout?.hold?.id : undefined;
-  const isRemoving = isStaged(resource) && isRemovalPending(resource);
-  return [resource.metadata.uid, resource.metadata.generation, rolloutHoldId, isRemoving].join();
+/** Renders the next step of an action. The command takes effect only if a `posted` form confirms its preview. */
+export async function actionPage(request: ActionRequest, posted?: URLSearchParams): Promise<Page | Redirect> {
+  const { action, person, previews, visit } = request;
+  const id = posted ? posted.get("confirmed") ?? undefined : visit.query("result") ?? visit.query("edit");
+  if (id === undefined) {
+    if (posted === undefined && typedFields(action).length > 0) return await firstFormPage(request);
+    return await previewPage(request, posted ?? new URLSearchParams());
+  }
+  const preview = previews.find(id, { path: pathOf(request), person });
+  if (preview === undefined) return forgottenPage(request);
+  if (posted) return await confirm(request, preview);
+  if (visit.query("result") === undefined) return formPage(request, preview.proposal.form);
+  return await resultPage(request, preview);
 }
 
-/** Renders the next step of an action. The command takes effect only if a `posted` form confirms it. */
-export async function actionPage(
-  visit: Visit,
-  { action, run, target }: ActionRequest,
-  posted?: URLSearchParams,
-): Promise<Page> {
-  const { command, destructive, effect, fields = [], label, noDryRun, verb = label } = action;
-  const { live } = visit;
-  const resource = target && await visit.readStoredResource(target.kind, target.name);
-  if (resource === null) return { ...messagePage(404, "Not found", `${target?.name} does not exist.`), isStatic: true };
-  const form = posted ?? new URLSearchParams();
-  const line = (...flags: string[]) => commandLine(action, target?.name, form, noDryRun ? [] : flags);
-  const restart = action === RESTART && resource?.kind === "Device" ? restartParts(resource, form) : undefined;
-  const what = restart?.what ?? (target ? `${verb} ${KINDS[target.kind].singular} ${target.name}` : label);
-  const origin = action === START_RUN ? "/runs" : "/";
-  const back = target ? resourcePath(target.kind, target.name) : origin;
-  const output = (text: string) => text !== "" && lines(text.trimEnd().split("\n"));
-  const submit = (text: string, style: string, inputs: MarkupContent) =>
-    h`<form method="post">${inputs}<p class="controls">
-      <button class="button ${style}">${text}</button><a class="button" href="${back}">Cancel</a></p></form>`;
-  const typed = fields.filter(({ chosen }) => !chosen);
-  const inputForm = typed.length > 0 && submit("Preview", "primary", typed.map((field) => input(field, form)));
-  const afterFailure = restart?.afterFailure ?? (inputForm || h`<a class="button" href="${back}">Back</a>`);
-  const failure = (text: string) =>
-    dialog(422, "That did not work", what, output(inFormTerms(text, typed)), afterFailure);
+async function firstFormPage(request: ActionRequest): Promise<Page> {
+  const { action, manifests, target, visit } = request;
+  const { kind, name } = parseSubject(visit.query("from") ?? "");
+  const subject = target ?? (action === APPLY && kind ? { kind, name } : undefined);
+  const resource = subject && await visit.readStoredResource(subject.kind, subject.name);
+  if (resource === null) return missingPage(subject);
+  const stdin = action === APPLY && resource && manifests?.textOf(resource);
+  return formPage(request, new URLSearchParams(stdin ? { stdin } : {}), subject);
+}
 
-  if (inputForm && posted === undefined) return dialog(200, what, effect, inputForm);
-  const problem = formProblem(action, form);
-  if (problem !== undefined) return failure(problem);
-  if (form.get("confirmed") === confirmationStamp(resource)) {
-    const { ok, text } = await run(line("--yes"));
-    const next = target && command.startsWith("delete") ? KIND_PATHS[target.kind] : back;
-    return ok
-      ? dialog(200, "Done", what, output(text), h`<a class="button primary" href="${next}">Continue</a>`)
-      : failure(text);
-  }
-  const devices = cachedDevices(live);
-  const preview = noDryRun ? { ok: true, text: "" } : await run({ ...line("--dry-run"), devices });
-  if (!preview.ok) {
-    const lacksGeneration = fields.includes(UNDO_GENERATION) && !form.get(UNDO_GENERATION.name);
-    const choices = lacksGeneration && resource && isStaged(resource) && await undoChoices(visit, resource, back);
-    if (!choices) return failure(preview.text);
-    return dialog(200, `${what}?`, "Choose the generation to go back to.", output(preview.text), choices);
-  }
-  const answers = [...fields.map(({ name }) => [name, form.get(name)] as const), [
-    "confirmed",
-    confirmationStamp(resource),
-  ]]
-    .map(([name, value]) => h`<input type="hidden" name="${name}" value="${verbatim(value ?? "")}">`);
-  const hasChangedSincePreview = form.has("confirmed");
+function formPage(request: ActionRequest, form: URLSearchParams, subject = request.target): Page {
   return dialog(
-    hasChangedSincePreview ? 409 : 200,
-    `${what}?`,
-    effect,
-    hasChangedSincePreview &&
-      h`<p class="banner">It has changed since your preview, so this request did nothing. Check again.</p>`,
-    output(preview.text),
-    h`<p>${copyable(shellText(line().argv))}</p>`,
-    submit(`Yes, ${label.toLowerCase()}`, destructive ? "primary danger" : "primary", answers),
+    200,
+    titleOf(request),
+    request.action.effect,
+    inputForm(request, form, originOf({ ...request, target: subject })),
   );
+}
+
+/** Runs the action's dry run, and asks for a confirmation. `notice` says why an earlier confirmation did nothing. */
+async function previewPage(request: ActionRequest, form: URLSearchParams, notice?: MarkupContent): Promise<Page> {
+  const { action, manifests, person, previews, target, visit } = request;
+  const { destructive, effect, fields = [], label } = action;
+  // The stamps come first, so that a change during the dry run outdates the preview.
+  const inManifest = action === APPLY ? manifests?.subjectsOf(form.get("stdin") ?? "") : undefined;
+  const stamps = await readStamps(visit.live.fleet.store, inManifest ?? namedSubjects(action, target, form));
+  const resource = target && await visit.readStoredResource(target.kind, target.name);
+  if (resource === null) return missingPage(target, notice);
+  const container = restartedContainer(action, form);
+  const title = container && resource?.kind === "Device"
+    ? `Restart ${container} on ${withDetail(`device ${resource.metadata.name}`, familiarName(resource))}`
+    : titleOf(request);
+  const problem = formProblem(action, form);
+  if (problem !== undefined) return failurePage(request, { form, title }, problem);
+  const { command, ok, text, yesNeed } = await dryRun(request, form);
+  if (!ok) {
+    const lacksGeneration = fields.includes(UNDO_GENERATION) && !form.get(UNDO_GENERATION.name);
+    const choices = lacksGeneration && resource && isStaged(resource) && await undoChoices(request, resource);
+    if (!choices) return failurePage(request, { form, title }, text, notice);
+    return dialog(200, `${title}?`, "Choose the generation to go back to.", notice, output(text), choices);
+  }
+  const { id } = previews.add({ person, path: pathOf(request), title, form, command, stamps });
+  const hasTyped = typedFields(action).length > 0 && !container;
+  const isDangerous = destructive || Boolean(yesNeed?.undelayed.length);
+  return dialog(
+    notice ? 409 : 200,
+    `${title}?`,
+    effect,
+    notice,
+    output(text),
+    yesNeed && banner(yesText(yesNeed)),
+    h`<p>${copyable(shellText(command.argv))}</p>`,
+    submitForm(request, h`<input type="hidden" name="confirmed" value="${id}">`, {
+      text: `Yes, ${label.toLowerCase()}`,
+      style: isDangerous ? "primary danger" : "primary",
+      cancel: hasTyped ? withQuery(pathOf(request), { edit: id }) : originOf(request),
+    }),
+  );
+}
+
+/** Returns the command that a confirmation will run, and what its dry run prints. */
+async function dryRun(
+  { action, run, target, visit }: ActionRequest,
+  form: URLSearchParams,
+): Promise<Pick<CommandResult, "ok" | "text" | "yesNeed"> & { readonly command: CommandLine }> {
+  const line = (...flags: string[]) => commandLine(action, target?.name, form, flags);
+  if (action.noDryRun) return { command: line(), ok: true, text: "" };
+  const attempt = async (...flags: string[]) => ({
+    ...await run({ ...line(...flags, "--dry-run"), devices: cachedDevices(visit) }),
+    command: line(...flags),
+  });
+  // For `apply`, `--yes` does more than skip a question: it gives up the hour in which a removal can be undone.
+  if (action !== APPLY) return await attempt("--yes");
+  const plain = await attempt();
+  return plain.yesNeed ? await attempt("--yes") : plain;
+}
+
+function yesText({ reasons, undelayed }: YesNeed): string {
+  const loss = undelayed.length === 0
+    ? "Here --yes only skips the question."
+    : `With --yes, devices also remove the containers of ${someNames(undelayed)} at once. You give up the hour in ` +
+      "which Undo would keep them. To keep that hour, apply the change of targets by itself.";
+  return `The command needs --yes, because ${reasons.join(", and ")}. ${loss}`;
+}
+
+async function confirm({ run, visit }: ActionRequest, preview: Preview): Promise<Redirect> {
+  const ended = new AbortController();
+  void preview.confirm(visit.live.fleet.store, run).then(() => ended.abort());
+  await pause(systemClock, RESULT_WAIT_MS, ended.signal);
+  return { location: `?result=${preview.id}` };
+}
+
+async function resultPage(request: ActionRequest, { isConfirmed, outcome, proposal }: Preview): Promise<Page> {
+  const { command, form, stamps, title } = proposal;
+  if (!isConfirmed) return await previewPage(request, form);
+  const shown = h`<p>${copyable(shellText(command.argv))}</p>`;
+  switch (outcome?.kind) {
+    case undefined: {
+      const wait = `${request.action.slowness ?? ""} This page will show the result. Leaving it stops nothing.`;
+      const { isStatic: _, ...polling } = dialog(200, "Running…", title, h`<p>${wait}</p>`, shown);
+      return polling;
+    }
+    case "done": {
+      const next = h`<a class="button primary" href="${nextPath(request, stamps)}">Continue</a>`;
+      return dialog(200, "Done", title, output(outcome.text), shown, h`<p class="controls">${next}</p>`);
+    }
+    case "failed":
+      return failurePage(request, proposal, outcome.text);
+    case "outdated": {
+      const names = outcome.changed.map(({ kind, name }) => qualifiedName(kind, name));
+      const why = names.length === 0
+        ? "Your preview was more than an hour old"
+        : `${someNames(names)} changed since your preview`;
+      return await previewPage(request, form, banner(`${why}, so your confirmation did nothing. Check again.`));
+    }
+  }
+}
+
+function failurePage(
+  request: ActionRequest,
+  { form, title }: Pick<Preview["proposal"], "form" | "title">,
+  text: string,
+  notice?: MarkupContent,
+): Page {
+  const { action, target } = request;
+  const typed = typedFields(action);
+  const container = restartedContainer(action, form);
+  // After a failed restart, a help desk's next step is the log.
+  const logs = container && target && logsPath(target.name, container.includes("/") ? { container } : {});
+  const next = typed.length > 0 && !logs
+    ? inputForm(request, form)
+    : h`<p class="controls">${
+      logs && h`<a class="button primary" href="${logs}">Show logs</a>`
+    }<a class="button" href="${originOf(request)}">Back</a></p>`;
+  return dialog(422, "That did not work", title, notice, output(inFormTerms(text, typed)), next);
+}
+
+function forgottenPage(request: ActionRequest): Page {
+  return dialog(
+    410,
+    "Preview not found",
+    titleOf(request),
+    h`<p>This request ran nothing. The dashboard has restarted, or the preview is old or somebody else's. If you
+      confirmed it earlier, check whether that took effect before you try again.</p>`,
+    h`<p class="controls"><a class="button" href="${originOf(request)}">Back</a></p>`,
+  );
+}
+
+function missingPage(subject: Subject | undefined, notice?: MarkupContent): Page {
+  return dialog(404, "Not found", `${subject?.name} does not exist.`, notice);
 }
 
 /**
  * Renders a button for each of the two generations between which `undo` makes the user choose. Returns undefined if
  * there is no such choice, or if the undo would also restore targets, which can lead it to another generation.
  */
-async function undoChoices({ live }: Visit, resource: StagedResource, back: string): Promise<MarkupContent> {
-  const { fleet } = live;
+async function undoChoices(request: ActionRequest, resource: StagedResource): Promise<MarkupContent> {
+  const { fleet } = request.visit.live;
   const { lastGood } = await readRollbackTargets(resource, fleet);
   if (lastGood === undefined || isRemovalPending(resource)) return undefined;
-  const readDevices = async () => cachedDevices(live) ?? await fleet.store.list("Device");
+  const readDevices = async () => cachedDevices(request.visit) ?? await fleet.store.list("Device");
   const { found: skipped } = await readSkippedVersion(resource, lastGood, fleet, readDevices);
   if (skipped === undefined) return undefined;
   const choice = (generation: number, remark: string) =>
     h`<button class="button" name="${UNDO_GENERATION.name}" value="${generation}">Generation ${generation}, ${remark}…</button>`;
-  return h`<form method="post"><p class="controls">
+  return h`<form method="post" action="${pathOf(request)}"><p class="controls">
     ${choice(skipped.generation, "the newer one")}${choice(lastGood.generation, "the stable one")}
-    <a class="button" href="${back}">Cancel</a></p></form>`;
+    <a class="button" href="${originOf(request)}">Cancel</a></p></form>`;
 }
 
-/**
- * Returns what the pages of a restart say once its container is known. A help desk knows a device by its host name and
- * site, and its next step after a failure is the log.
- */
-function restartParts(
-  device: Device,
-  form: URLSearchParams,
-): { what: string; afterFailure: MarkupContent } | undefined {
-  const container = form.get("operand")?.trim();
-  if (!container) return undefined;
-  const { name } = device.metadata;
-  const logs = logsPath(name, container.includes("/") ? { container } : {});
-  return {
-    what: `Restart ${container} on ${withDetail(`device ${name}`, familiarName(device))}`,
-    afterFailure: h`<p class="controls"><a class="button primary" href="${logs}">Show logs</a>
-      <a class="button" href="${resourcePath("Device", name)}">Back</a></p>`,
-  };
+function pathOf({ action, target }: ActionRequest): string {
+  return actionPath(action, target?.name);
+}
+
+function titleOf({ action: { label, verb = label }, target }: ActionRequest): string {
+  return target ? `${verb} ${KINDS[target.kind].singular} ${target.name}` : label;
+}
+
+/** Returns the path of the page that has the action's button. */
+function originOf({ action, target }: Pick<ActionRequest, "action" | "target">): string {
+  return target ? resourcePath(target.kind, target.name) : action === START_RUN ? KIND_PATHS.TaskRun : "/";
+}
+
+/** Returns the path of the page that shows what an action has done. */
+function nextPath(request: ActionRequest, subjects: readonly Subject[]): string {
+  const [first, ...others] = subjects;
+  if (first !== undefined && isDeletion(request.action)) return KIND_PATHS[first.kind];
+  if (first === undefined || request.action !== APPLY) return originOf(request);
+  if (others.length === 0) return resourcePath(first.kind, first.name);
+  return others.every(({ kind }) => kind === first.kind) ? KIND_PATHS[first.kind] : "/";
+}
+
+function typedFields({ fields = [] }: Action): ActionField[] {
+  return fields.filter(({ chosen }) => !chosen);
+}
+
+function restartedContainer(action: Action, form: URLSearchParams): string | undefined {
+  return action === RESTART && form.get("operand")?.trim() || undefined;
 }
 
 /** The devices in the dashboard's cache, unless the cache is incomplete or out of date. */
-function cachedDevices(live: Visit["live"]): Device[] | undefined {
+function cachedDevices({ live }: Visit): Device[] | undefined {
   return live.isLoaded && live.oldSinceMs === undefined ? live.devices() : undefined;
 }
 
 function dialog(status: NonNullable<Page["status"]>, title: string, lead: string, ...content: MarkupContent[]): Page {
   return { title, status, isStatic: true, body: h`<div class="panel dialog">${heading(title, lead)}${content}</div>` };
+}
+
+function output(text: string): MarkupContent {
+  return text !== "" && lines(text.trimEnd().split("\n"));
+}
+
+function banner(text: string): MarkupContent {
+  return h`<p class="banner">${text}</p>`;
+}
+
+function submitForm(
+  request: ActionRequest,
+  inputs: MarkupContent,
+  { cancel, style, text }: Record<"cancel" | "style" | "text", string>,
+): MarkupContent {
+  return h`<form method="post" action="${pathOf(request)}">${inputs}<p class="controls">
+    <button class="button ${style}">${text}</button><a class="button" href="${cancel}">Cancel</a></p></form>`;
+}
+
+function inputForm(request: ActionRequest, form: URLSearchParams, cancel = originOf(request)): MarkupContent {
+  const inputs = typedFields(request.action).map((field) => input(field, form));
+  return submitForm(request, inputs, { text: "Preview", style: "primary", cancel });
 }
 
 function input({ hint, label, name, required }: ActionField, form: URLSearchParams): MarkupContent {

@@ -23,7 +23,7 @@ import { withLabelAuthors } from "../../fleet/history/label_authors.ts";
 import { rolloutsSection } from "../../fleet/rollout/rollout_history.ts";
 import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
-import { actionsFor, APPLY } from "../model/actions.ts";
+import { actionPath, actionsFor, APPLY } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
 import {
   advicePanel,
@@ -53,6 +53,7 @@ import {
   remark,
   resourcePath,
   time,
+  withQuery,
 } from "../parts/markup.ts";
 import { deploymentProgress, endedRunProgress, releaseProgress, runProgress } from "./progress.ts";
 import { workloadText } from "../../fleet/tasks/kind.ts";
@@ -142,9 +143,12 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   // Collapse the advice if the page reports a problem (a finding), which already says what to do.
   const advice = described && advicePanel(visit, described.advice, findings.length > 0 ? foldedPanel : panel);
   const logs = kind === "Device" && visit.canSupport && h`<a class="button" href="${logsPath(name)}">Logs</a>`;
+  const edit = (isStaged(resource) || kind === "TaskSchedule") && visit.canAct &&
+    h`<a class="button" href="${withQuery(actionPath(APPLY), { from: subject })}">Edit manifest…</a>`;
+  const main = advisedAction(findings, actions, name);
   const cards = findings.map((finding) => findingCard(visit, finding));
   const body = [
-    heading(name, lead, controls(visit, actions, name, { first: logs, main: advisedAction(findings, actions, name) })),
+    heading(name, lead, controls(visit, actions, name, { first: logs, last: edit, main })),
     cards.length > 0 && h`<section id="findings"><h2 class="unseen">Findings</h2>${cards}</section>`,
     kind === "Device" ? devicePanels(visit, name, details, [advice, course]) : [
       waitPanel(resource),

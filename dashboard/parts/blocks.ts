@@ -10,7 +10,7 @@ import { ageOf } from "../../fleet/display/format.ts";
 import type { Step, SuggestedAction } from "../../fleet/display/suggestions.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
-import { type Action, actionPath, actionsFor, commandLine, RESTART, shellText } from "../model/actions.ts";
+import { type Action, actionPath, actionsFor, commandLine, isDeletion, RESTART, shellText } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
 import {
   formatNumber,
@@ -176,19 +176,25 @@ export function containerButtons(device: string, container: string): MarkupConte
  * Renders the actions as buttons, or on a read-only dashboard as commands to copy.
  *
  * @param options.first A link to show before the buttons or commands
+ * @param options.last A link to show after the buttons, but before Delete
  * @param options.main The action whose button comes first and stands out
  */
 export function controls(
   { canAct }: Visit,
   actions: readonly Action[],
   name?: string,
-  { first, main }: { readonly first?: MarkupContent; readonly main?: Action | undefined } = {},
+  { first, last, main }: {
+    readonly first?: MarkupContent;
+    readonly last?: MarkupContent;
+    readonly main?: Action | undefined;
+  } = {},
 ): MarkupContent {
   if (canAct) {
     const others = actions.filter((action) => action !== main && !isDeletion(action));
     const buttons = [
       main && button(main, name, "primary"),
       others.map((action) => button(action, name)),
+      last,
       actions.filter(isDeletion).map((action) => h`<span class="apart">${button(action, name)}</span>`),
     ];
     return h`<p class="controls">${first}${buttons}</p>`;
@@ -200,10 +206,6 @@ export function controls(
   });
   const folded = h`<details class="commands"><summary>Commands</summary>${commands}</details>`;
   return first ? h`<div class="controls">${first}${folded}</div>` : folded;
-}
-
-function isDeletion({ command }: Action): boolean {
-  return command.startsWith("delete ");
 }
 
 /**

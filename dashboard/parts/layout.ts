@@ -12,9 +12,15 @@ import { formatCount, h, type Markup, type MarkupContent, timeText } from "./mar
 export interface Page {
   readonly title: string;
   readonly body: MarkupContent;
-  readonly status?: 200 | 403 | 404 | 409 | 422 | 500 | 503;
+  readonly status?: 200 | 403 | 404 | 409 | 410 | 422 | 500 | 503;
   /** Set if the page must not refresh by itself, as for a confirmation question, a command's result or a log. */
   readonly isStatic?: true;
+}
+
+/** Sends the browser from a submitted form to a page that it can reload. */
+export interface Redirect {
+  /** A relative URL, which works under any path prefix. */
+  readonly location: string;
 }
 
 const TABS = [["/", "Now"], ["/releases", "Releases"], ["/deployments", "Deployments"], ["/runs", "Tasks"], [

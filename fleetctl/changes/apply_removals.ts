@@ -90,6 +90,8 @@ function countImmediateRemovals(
 interface DelayedRemoval {
   readonly stored: FleetDeployment;
   readonly warning: string;
+  /** What a dry run with `--yes` says instead of `warning`. */
+  readonly confirmedWarning: string;
 }
 
 /** Predicts which container removals the operator would delay if `inputs` were applied. Keyed by deployment name. */
@@ -107,7 +109,9 @@ export function delayedRemovals(
   for (const stored of retargeted) {
     const deployment = edited.get(stored.metadata.name) ?? stored;
     const cause = whyDelayed({ stored, deployment, formerDevices, devices }, nowMs);
-    if (cause !== undefined) delayed.set(stored.metadata.name, { stored, warning: waitText(stored, cause) });
+    if (cause === undefined) continue;
+    const confirmedWarning = `${cause}, and --yes confirms the removal: its containers go at once, without a delay`;
+    delayed.set(stored.metadata.name, { stored, warning: waitText(stored, cause), confirmedWarning });
   }
   return delayed;
 }

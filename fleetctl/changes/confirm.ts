@@ -128,6 +128,13 @@ export async function warnOfGroupSource(
   await note(terminal, `warning: this preview takes groups from ${GROUPS_FROM}, but the operator ${operator}`);
 }
 
+/** Returns the tasks that are not expected to fail at once, and the number of their devices. */
+export function reachOf(tasks: readonly TaskImpact[]) {
+  const viable = tasks.filter((task) => earlyFailure(task) === undefined);
+  const devices = new Set(viable.flatMap((task) => task.devices)).size;
+  return { viable, devices, needsConfirmation: devices > 1 || viable.length < tasks.length };
+}
+
 /**
  * Previews new tasks and asks whether to start them, unless they would simply upgrade a single device.
  *
@@ -141,9 +148,8 @@ export async function confirmTasks(
   for (const task of output === "table" ? tasks : []) {
     await say(terminal, `${qualifiedName("TaskRun", task.task)}\n${renderTaskPreview(task, terminal.paint)}`);
   }
-  const viable = tasks.filter((task) => earlyFailure(task) === undefined);
-  const devices = new Set(viable.flatMap((task) => task.devices)).size;
-  if (yes || (devices <= 1 && viable.length === tasks.length)) return;
+  const { devices, needsConfirmation, viable } = reachOf(tasks);
+  if (yes || !needsConfirmation) return;
   // Let the user start a task that is predicted to fail, because the prediction can be wrong. The prediction reads each
   // device's groups from its Device resource, but the control plane can be configured to use another source.
   const failure = tasks.every((task) => earlyFailure(task) === "NoTargets") ? "NoTargets" : "CanaryIncapable";

@@ -5,7 +5,8 @@
  */
 import { type Command, InvalidArgumentError } from "commander";
 import { isFleetError } from "../../contracts/core/errors.ts";
-import type { CommandLine, RunCommand } from "../../dashboard/model/actions.ts";
+import type { CommandLine, Manifests, RunCommand, YesNeed } from "../../dashboard/model/actions.ts";
+import { stampCheckingStore } from "../../dashboard/model/stamps.ts";
 import { type Abilities, Dashboard } from "../../dashboard/server.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
@@ -14,7 +15,9 @@ import { readOnlyUser } from "../../lib/bus/read_only.ts";
 import { createLogger } from "../../lib/log.ts";
 import type { ConnectionSettings } from "../connection/settings.ts";
 import { EXIT, type ExitCode, USAGE_HINT } from "../errors.ts";
+import { readManifest } from "../manifest/read_manifest.ts";
 import { USERS } from "../nats/accounts.ts";
+import { yamlText } from "../render/output.ts";
 import { note, plainPaint } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 
@@ -25,6 +28,12 @@ the address to yourself. For a team, run 'fleet-operator dashboard'.
 Examples:
   fleetctl dashboard
   fleetctl dashboard --port 8471  a fixed port, for 'ssh -L 8471:127.0.0.1:8471'`;
+
+const MANIFESTS: Manifests = {
+  subjectsOf: (text) => readManifest("-", new TextEncoder().encode(text)).inputs.map(({ input }) => input),
+  textOf: ({ apiVersion, kind, metadata: { generation, labels, name, uid }, spec }) =>
+    yamlText({ apiVersion, kind, metadata: { name, labels, uid, generation }, spec }),
+};
 
 type Fleetctl = (argv: readonly string[], world: FleetctlWorld) => Promise<ExitCode>;
 
@@ -45,7 +54,7 @@ export function addDashboard(root: Command, runner: CommandRunner, fleetctl: Fle
       host: "127.0.0.1",
       port,
       fleetName: URL.parse(settings.servers[0] ?? "")?.hostname || "fleet",
-      personal: { key, run, ...await abilitiesOf(settings) },
+      personal: { key, run, manifests: MANIFESTS, ...await abilitiesOf(settings) },
       log: createLogger({ level: "warn", format: "human" }),
     });
     await terminal.out(`http://127.0.0.1:${dashboard.port}/?key=${key}\n`);
@@ -75,7 +84,8 @@ function parsePort(text: string): number {
 }
 
 function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess): RunCommand {
-  return async ({ argv, devices, stdin }) => {
+  return async ({ argv, devices, stamps = [], stdin }) => {
+    let yesNeed: YesNeed | undefined;
     const printed = { output: "", notes: "", text: "" };
     const printTo = (stream: "output" | "notes") => async (more: string) => {
       const shown = stream === "notes" ? more.replace(`${USAGE_HINT}\n`, "") : more;
@@ -92,11 +102,16 @@ function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess
         errIsTerminal: false,
         canAsk: false,
         confirm: async () => null,
+        onYesNeeded: (need) => yesNeed = need,
       },
       readInput: async () => new TextEncoder().encode(stdin),
-      ...devices && { openFleet: async () => withKnownDevices(fleet, devices) },
+      async openFleet(...args) {
+        if (devices) return withKnownDevices(fleet, devices);
+        const opened = await world.openFleet(...args);
+        return { ...opened, store: stampCheckingStore(opened.store, stamps) };
+      },
     });
-    return { ok: exitCode === EXIT.ok, ...printed };
+    return { ok: exitCode === EXIT.ok, ...printed, ...yesNeed && { yesNeed } };
   };
 }
 

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { YesNeed } from "../../dashboard/model/actions.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import type { Tone } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
@@ -38,6 +39,8 @@ export interface Terminal {
   confirm(question: string): Promise<boolean | null>;
   /** Reads one line without showing it. Absent if standard input is no terminal. */
   readonly askHidden?: ((question: string) => Promise<Uint8Array>) | undefined;
+  /** Told by a dry run of `apply` if the command needs a confirmation, so that a dashboard's page can ask for it. */
+  readonly onYesNeeded?: (need: YesNeed) => void;
 }
 
 interface Sink {

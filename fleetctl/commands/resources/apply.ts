@@ -18,7 +18,7 @@ import { printable, printableJson } from "../../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../../arguments.ts";
 import { delayedRemovals, reviewRemovals } from "../../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../../changes/batch.ts";
-import { confirmTasks, readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
+import { confirmTasks, reachOf, readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
 import { refuseDroppedFields } from "../../dropped_fields.ts";
 import { groupsOf, misspelledGroups, misspelledLabels } from "../../changes/misspelled_groups.ts";
 import {
@@ -188,9 +188,10 @@ async function refuseLongDeviceHolds(inputs: readonly ManifestInput[], { fleet }
   }
 }
 
-async function printPreview({ inputs, output }: ApplyRequest, context: CommandContext): Promise<void> {
+async function printPreview({ inputs, output, yes }: ApplyRequest, context: CommandContext): Promise<void> {
   const { terminal } = context;
-  const { impact, results, schedules, tasks } = await readPreview(inputs, context);
+  const { impact, results, schedules, tasks, yesNeed } = await readPreview(inputs, context, yes);
+  if (yesNeed.reasons.length > 0) terminal.onYesNeeded?.(yesNeed);
   if (output === "json") {
     await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));
   } else await say(terminal, renderPreview(results, impact, terminal.paint, tasks, schedules));
@@ -201,9 +202,10 @@ async function printPreview({ inputs, output }: ApplyRequest, context: CommandCo
 /**
  * Reads the fleet, and predicts the results, warnings and effects of applying these documents.
  *
+ * @param yes Whether they would be applied with `--yes`
  * @throws {FleetError} `E_CONFLICT` if applying the documents would throw that error
  */
-export async function readPreview(inputs: readonly ManifestInput[], context: CommandContext) {
+export async function readPreview(inputs: readonly ManifestInput[], context: CommandContext, yes = false) {
   const { terminal } = context;
   await warnOfGroupSource(context);
   const unreadable = new Map<string, UnreadableResource>();
@@ -239,12 +241,15 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   const results = preview.results.map((planned, index) => {
     const result = mended[index]?.result ?? planned;
     const removal = result.kind === "FleetDeployment" ? delayed.get(result.name) : undefined;
-    const wait = removal === undefined ? [] : [removal.warning];
+    const wait = removal === undefined ? [] : [yes ? removal.confirmedWarning : removal.warning];
     const risky = (risks[index] ?? []).map(({ warning }) => warning);
     const warnings = [result.warnings, typos[index] ?? [], wait, risky, unset[index] ?? []].flat();
     return { ...result, warnings };
   });
-  return { results, groups, impact, tasks, schedules };
+  const reasons = new Set(risks.flat().flatMap(({ toConfirm }) => toConfirm ?? []));
+  if (reachOf(tasks).needsConfirmation) reasons.add("it starts a task");
+  const undelayed = [...delayed.keys()].map((name) => qualifiedName("FleetDeployment", name));
+  return { results, groups, impact, tasks, schedules, yesNeed: { reasons: [...reasons], undelayed } };
 }
 
 function isDeployment(remains: UnreadableResource): remains is UnreadableResource<"FleetDeployment"> {

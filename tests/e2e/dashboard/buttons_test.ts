@@ -1,10 +1,10 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import type { Page } from "playwright-core";
 import { REBOOT_V1 } from "../../../contracts/updater/reboot.ts";
-import { API_VERSION } from "../../../contracts/resources/resource.ts";
+import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { isStable } from "../../../contracts/rollouts/rollout_record.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
-import { resourcePath } from "../../../dashboard/parts/markup.ts";
+import { KIND_PATHS, resourcePath } from "../../../dashboard/parts/markup.ts";
 import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/server.ts";
 import { readRollouts } from "../../../fleet/access/read_buckets.ts";
 import { releaseProgress } from "../../../fleet/releases/kind.ts";
@@ -18,6 +18,8 @@ import { STEADY_WATCH } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { browserTest, sees } from "./browser.ts";
 import { MARKUP, personalDashboard } from "./built_dashboards.ts";
+
+const OWN_FORM = { "sec-fetch-site": "same-origin" };
 
 /** Also asserts that everything below the devices is folded away. */
 async function assertFirstScreen(page: Page, selectors: readonly string[]): Promise<void> {
@@ -49,13 +51,55 @@ browserTest("one's own dashboard", async (page, t) => {
     if (Object.keys(fields).length > 0) await enter("Preview");
   }
 
+  const previewId = () => page.locator("[name=confirmed]").inputValue();
+
+  /** Changes a resource as a colleague would, in a way that affects no device. */
+  async function relabel(kind: ResourceKind, name: string): Promise<void> {
+    await waitUntil(`a new label on ${name}`, async () => {
+      const { labels, resourceVersion = "" } = (await world.store.get(kind, name))?.metadata ?? {};
+      const turn = `${Number(labels?.turn ?? 0) + 1}`;
+      return (await world.store.replaceLabels(kind, name, { ...labels, turn }, resourceVersion)).ok;
+    });
+  }
+
+  /** What the buttons can change. The operator creates a schedule's tasks later, so those are left out. */
+  async function edits(): Promise<unknown[]> {
+    const resources = await Promise.all(RESOURCE_KINDS.map((kind) => world.store.list(kind)));
+    return resources.flat().filter(({ kind, metadata }) => kind !== "TaskRun" || !metadata.name.startsWith("os-"))
+      .map(({ metadata: { generation, labels, uid } }) => JSON.stringify([uid, generation, labels])).sort();
+  }
+
+  /** Confirms the preview on the page, and then sends the same confirmation again and reloads its result. */
+  async function confirmTwice(...result: string[]): Promise<unknown[]> {
+    const [url, form] = [page.url(), { confirmed: await previewId() }];
+    const shown = await page.innerText(".dialog code");
+    await enter("Yes");
+    await page.waitForURL(`**?result=${form.confirmed}`);
+    await sees(page, ".dialog", ...result);
+    const after = await edits();
+    const again = await page.request.post(url, { form, headers: OWN_FORM });
+    assertEquals(again.url(), page.url());
+    await page.reload();
+    await sees(page, ".dialog", ...result);
+    if (result.includes("Done")) assertEquals(await page.innerText(".dialog code"), shown);
+    assertEquals(await edits(), after);
+    return after;
+  }
+
+  /** Presses a button, first after somebody else's change to the resource of the page, and then for good. */
   async function press(label: string, preview: string, fields: Record<string, string> = {}): Promise<void> {
+    const [, folder, name = ""] = /(\/\w+)\/([\w-]+)$/.exec(new URL(page.url()).pathname) ?? [];
+    const kind = RESOURCE_KINDS.find((kind) => KIND_PATHS[kind] === folder);
     await ask(label, fields);
     await sees(page, ".dialog:has([name=confirmed])", preview);
     assertEquals(await page.locator(".injected").count(), 0);
     unpressed.delete(/\/actions\/[\w-]+/.exec(page.url())?.[0] ?? "");
-    await enter("Yes");
-    await sees(page, "h1", "Done");
+    if (kind !== undefined) {
+      await relabel(kind, name);
+      const before = await edits();
+      assertEquals(await confirmTwice(`${name} changed since your preview`, preview), before);
+    }
+    await confirmTwice("Done");
     await enter("Continue");
     await page.locator("[data-poll-ms]").waitFor();
   }
@@ -86,12 +130,12 @@ browserTest("one's own dashboard", async (page, t) => {
 
   await t.step("changes nothing without confirmation from its own page", async () => {
     await ask("Pause");
-    const form = { confirmed: await page.locator("[name=confirmed]").inputValue() };
+    const form = { confirmed: await previewId() };
     await page.request.get(page.url(), { params: form });
     for (const headers of [{}, { "sec-fetch-site": "same-site" }]) {
       assertEquals((await page.request.post(page.url(), { form, headers })).status(), 403);
     }
-    const oversized = { data: "x".repeat(DASHBOARD_FORM_MAX_BYTES + 1), headers: { "sec-fetch-site": "same-origin" } };
+    const oversized = { data: "x".repeat(DASHBOARD_FORM_MAX_BYTES + 1), headers: OWN_FORM };
     assertEquals((await page.request.post(page.url(), oversized)).status(), 413);
     await enter("Cancel");
     assertEquals((await release())?.paused, false);
@@ -106,7 +150,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await sees(page, "#changes", `changed by ${MARKUP} (login admin@admins): fleetctl release pause`);
   });
 
-  await t.step("acts once on a double click, and asks again if the preview is outdated", async () => {
+  await t.step("acts once on a double click, and shows both clicks the same result", async () => {
     // Paused, so that no new hold outdates the preview first.
     await world.release("agent", { paused: true, revision: 5 });
     await world.until(
@@ -116,12 +160,9 @@ browserTest("one's own dashboard", async (page, t) => {
     );
     await world.rest();
     await open("/actions/release-retry/agent");
-    const form = { confirmed: await page.locator("[name=confirmed]").inputValue() };
-    await Promise.all(
-      [1, 2].map(() => page.request.post(page.url(), { form, headers: { "sec-fetch-site": "same-origin" } })),
-    );
-    await enter("Yes");
-    await sees(page, "main", "changed since your preview");
+    const form = { confirmed: await previewId() };
+    await Promise.all([1, 2].map(() => page.request.post(page.url(), { form, headers: OWN_FORM })));
+    await confirmTwice("Done");
     assertEquals((await release())?.revision, 6);
   });
 
@@ -190,6 +231,77 @@ browserTest("one's own dashboard", async (page, t) => {
     await world.store.delete("FleetDeployment", "spare");
   });
 
+  async function edit(name: string, change: (manifest: string) => string): Promise<void> {
+    await open(`/deployments/${name}`);
+    await enter("Edit manifest…");
+    const box = page.getByLabel("Manifest");
+    await box.fill(change(await box.inputValue()));
+    await enter("Preview");
+    await previewId();
+  }
+  const mistype = (manifest: string) => manifest.replace("- shop", "- sohp");
+
+  await t.step("keeps the hour in which a mistyped group can be undone, and the text after Cancel", async () => {
+    await world.deployment("typo", shop);
+    await world.untilDeployment("typo", { ready: 2 });
+    await edit("typo", mistype);
+    await enter("Cancel");
+    await page.waitForURL("**?edit=*");
+    assertStringIncludes(await page.getByLabel("Manifest").inputValue(), "- sohp");
+    await enter("Preview");
+    await sees(page, ".dialog", "its containers stay for an hour");
+    assertEquals(await page.innerText(".dialog code"), "fleetctl apply -f -");
+    await confirmTwice("Done", "its containers stay for an hour");
+    await enter("Continue");
+    await sees(page, ".finding", "without targets");
+    await press("Undo", "would go back to the targets");
+    await world.untilDeployment("typo", { targets: 2, ready: 2 });
+  });
+
+  await t.step("applies no manifest over a release that a colleague has made since the preview", async () => {
+    await edit("typo", (text) => text.replace(/^ +(uid|generation):.*\n/gm, "").replace("Seconds: 0", "Seconds: 1"));
+    await sees(page, ".dialog", "change no containers");
+    await world.deployment("typo", { ...shop, podmanV0: { containers: [{ name: "app", image: "r.example/new:2" }] } });
+    const before = await edits();
+    assertEquals(await confirmTwice("typo changed since your preview", "r.example/new:2"), before);
+    await world.untilDeployment("typo", { ready: 2 });
+  });
+
+  await t.step("keeps a preview through a rollout's progress", async () => {
+    await open("/actions/deployment-pause/typo");
+    await world.store.create("Device", { name: "extra", labels: {}, spec: { groups: ["shop"] } });
+    await world.untilDeployment("typo", { targets: 3 });
+    await confirmTwice("Done");
+    await world.store.delete("Device", "extra");
+    await enter("Continue");
+    await sees(page, ".heading", "Resume…");
+    await press("Resume", "(dry run)");
+  });
+
+  await t.step("says what --yes gives up if a manifest needs it", async () => {
+    const spec = runSpec({ allowedGroups: ["none"] });
+    const task = JSON.stringify({ apiVersion: API_VERSION, kind: "TaskRun", metadata: { name: "too" }, spec });
+    await edit("typo", (manifest) => `${mistype(manifest)}---\n${task}`);
+    await sees(page, ".dialog .banner", "because it starts a task", "/typo at once. You give up the hour");
+    assertEquals(await page.locator(".dialog pre", { hasText: "for an hour" }).count(), 0);
+    assertEquals(await page.innerText(".dialog code"), "fleetctl apply --yes -f -");
+    await confirmTwice("Done");
+    await world.until("FleetDeployment", "typo", ({ status }) => status?.targets === 0 && !status.retained);
+    await world.store.delete("FleetDeployment", "typo");
+  });
+
+  await t.step("runs nothing for a preview that another start of the dashboard has made", async () => {
+    await open("/actions/deployment-pause/app");
+    const form = { confirmed: await previewId() };
+    await using restarted = await personalDashboard(plane);
+    await page.goto(restarted.url);
+    await sees(page, "main", "devices online");
+    const answer = await page.request.post(`${page.url()}actions/deployment-pause/app`, { form, headers: OWN_FORM });
+    assertEquals(answer.status(), 410);
+    assertStringIncludes(await answer.text(), "This request ran nothing");
+    assertEquals((await world.store.get("FleetDeployment", "app"))?.spec.paused ?? false, false);
+  });
+
   await t.step("undoes a release", async () => {
     for (const [version, digit] of [["1.1.0", "a"], ["1.2.0", "b"]] as const) {
       await world.release("shop", { ...shop, version, artifacts: [{ ...ARTIFACT, sha256: digest(digit) }] });
@@ -228,6 +340,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await ask("Hold", { Reason: "audit", Until: "soon" });
     await enter("Yes");
     await sees(page, "main", "must be a duration");
+    assertEquals(await page.getByLabel("Reason").inputValue(), "audit");
     await enter("Cancel");
     await press("Meter", "every 15 minutes");
     assertEquals((await device("till"))?.metered, true);
@@ -249,7 +362,7 @@ browserTest("one's own dashboard", async (page, t) => {
       `# ${MARKUP}\napiVersion: ${API_VERSION}\nkind: TaskSchedule\nmetadata:\n  name: os\nspec: ${spec}\n`;
     await open("/releases");
     await press("Apply a manifest", "taskschedule/os", { Manifest });
-    await open("/schedules/os");
+    await sees(page, "h1", /^os$/);
     await press("Suspend", "Every tick is skipped");
     await press("Resume", "next tick");
     await press("Run now", "(dry run)");
@@ -257,6 +370,14 @@ browserTest("one's own dashboard", async (page, t) => {
     await open("/runs");
     await press("Start a task", "--group=edge --group=lab", { Name: "once", Groups: "edge, lab" });
     await sees(page, "#ended-runs", "once");
+  });
+
+  await t.step("starts no task whose name somebody else has taken since the preview", async () => {
+    await open("/runs");
+    await ask("Start a task", { Name: "taken", Groups: "edge" });
+    await previewId();
+    await world.store.create("TaskRun", { name: "taken", labels: {}, spec: runSpec({ allowedGroups: ["none"] }) });
+    await confirmTwice("taken changed since your preview", "already exists");
   });
 
   await t.step("reboots a device", async () => {

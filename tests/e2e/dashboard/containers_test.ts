@@ -180,23 +180,43 @@ browserTest("a device's page", async (page, t) => {
     assertEquals(restarted, []);
     await click("Yes, restart");
     await sees(page, ".dialog", `timetable/app restarted on ${ID}`);
+    await page.reload();
     await click("Continue");
     await sees(page, "#requested-restarts tr:has-text('Restarted')", `${MARKUP} (login admin@admins)`);
     assertEquals(restarted, ["app"]);
   });
 
-  await t.step("restarts once on a double click, and takes other forms meanwhile", async () => {
+  await t.step("restarts once on a double click, says that it waits, and takes other forms meanwhile", async () => {
     const { promise, resolve } = Promise.withResolvers<void>();
     mayAnswer = promise;
     await click("Restart timetable/app");
     const form = { operand: "timetable/app", confirmed: await page.locator("[name=confirmed]").inputValue() };
     const clicks = [1, 2].map(() => page.request.post(page.url(), { form, headers: OWN_FORM }));
     await waitUntil("the device to get the request", () => restarted.length === 2);
+    const [first, second] = await Promise.all(clicks);
+    assertEquals(first?.url(), second?.url());
     await open(`/actions/device-meter/${ID}`);
     await click("Yes, meter");
     await sees(page, "h1", "Done");
+    await page.goto(first?.url() ?? "");
+    await sees(page, ".dialog", "Running…", "The device has not answered yet");
     resolve();
-    assertEquals((await Promise.all(clicks)).map((answer) => answer.status()), [200, 200]);
+    await sees(page, ".dialog", `timetable/app restarted on ${ID}`);
+    assertEquals(restarted.length, 2);
+  });
+
+  await t.step("restarts nothing if somebody else has changed the device since the preview", async () => {
+    await open(`/devices/${ID}`);
+    await click("Restart timetable/app");
+    await sees(page, ".dialog", "Yes, restart");
+    const colleague = await page.context().browser()?.newPage();
+    await colleague?.goto(dashboard.url);
+    await colleague?.goto(`${colleague.url()}actions/device-unmeter/${ID}`);
+    await colleague?.getByRole("button", { name: "Yes" }).click();
+    await colleague?.getByRole("heading", { name: "Done" }).waitFor();
+    await colleague?.close();
+    await click("Yes, restart");
+    await sees(page, ".dialog .banner", "changed since your preview");
     assertEquals(restarted.length, 2);
   });
 
@@ -275,24 +295,42 @@ browserTest("a device's page", async (page, t) => {
     assertEquals(restarted.length, 3);
   });
 
+  /** Sends a form to the help desk's dashboard, as its proxy would. */
+  function post(given: string, user: string, form: Record<string, string>) {
+    const headers = { ...OWN_FORM, "x-fleet-proxy-secret": given, "x-forwarded-user": user };
+    return page.request.post(`${desk.url}/actions/restart/${ID}`, { form, headers });
+  }
+
+  async function previewAs(user: string, operand = "timetable/app"): Promise<{ confirmed: string }> {
+    const html = await (await post(secret, user, { operand })).text();
+    return { confirmed: /name="confirmed" value="([^"]+)"/.exec(html)?.[1] ?? "" };
+  }
+
   await t.step("refuses a help desk's restart from another site, past the proxy, or with an option", async () => {
     await click("Restart timetable/app");
     const confirmed = await page.locator("[name=confirmed]").inputValue();
     await using other = otherSite();
     assertEquals(await other.submit(page, page.url(), confirmed), 403);
-    async function post(given: string, user: string, operand = "timetable/app"): Promise<number> {
-      const headers = { ...OWN_FORM, "x-fleet-proxy-secret": given, "x-forwarded-user": user };
-      return (await page.request.post(`${desk.url}/actions/restart/${ID}`, { form: { operand, confirmed }, headers }))
-        .status();
+    for (const [given, user] of [["", "desk"], [`${secret}0`, "desk"], [secret, ""]] as const) {
+      assertEquals((await post(given, user, { confirmed })).status(), 403);
     }
-    assertEquals([await post("", "desk"), await post(`${secret}0`, "desk"), await post(secret, "")], [403, 403, 403]);
     for (const operand of ["--recreate", "timetable/app --recreate"]) {
-      assertEquals(await post(secret, "desk", operand), 422);
+      const form = await previewAs("desk", operand);
+      await waitUntil("the refusal", async () => (await post(secret, "desk", form)).status() === 422);
     }
     assertEquals(restarted.length, 3);
     await page.goto(`${desk.url}/devices/${ID}`);
     await sees(page, "main", "timetable/app", "lacks the login proxy's secret");
     assertEquals(await page.locator(BUTTONS).count(), 0);
+  });
+
+  await t.step("keeps each person's preview apart, and names both if two restart a container at once", async () => {
+    const [ada, bob] = [await previewAs("ada"), await previewAs("bob")];
+    assertEquals((await post(secret, "bob", ada)).status(), 410);
+    await Promise.all([post(secret, "ada", ada), post(secret, "bob", bob)]);
+    await page.goto(`${root}/devices/${ID}`);
+    await sees(page, "#requested-restarts tr:has-text('Restarted')", "ada (login", "bob (login");
+    assertEquals(restarted.length, 5);
   });
 
   await t.step("tells a help desk what it restarts and where, and leads from a failure to the logs", async () => {

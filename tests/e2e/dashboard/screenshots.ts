@@ -33,6 +33,7 @@ const personal = {
   canAct: true,
   canSupport: true,
   run: async () => ({ ok: true, output: text, notes: "", text }),
+  manifests: { subjectsOf: () => [], textOf: () => text },
 };
 await using dashboard = new Dashboard({
   host: "127.0.0.1",
