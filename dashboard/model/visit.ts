@@ -195,7 +195,7 @@ export class Visit {
   }
 
   /**
-   * Returns the unhealthy deployments and their reasons, by device id. They come from the deployments' tallies, because
+   * Returns the failed or unhealthy deployments and their reasons, by device id. They come from the deployments' tallies, because
    * a device's status does not list them.
    */
   async unhealthyDeployments(): Promise<ReadonlyMap<string, readonly string[]>> {
@@ -208,7 +208,8 @@ export class Visit {
     const found = new Map<string, string[]>();
     for (const { metadata } of failing) {
       const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid);
-      for (const [id, { reason }] of tally?.unhealthy.failedDevices() ?? []) {
+      const failures = new Map([...tally?.failedDevices() ?? [], ...tally?.unhealthy.failedDevices() ?? []]);
+      for (const [id, { reason }] of failures) {
         found.set(id, [...found.get(id) ?? [], `${metadata.name}: ${reason ?? "failed"}`]);
       }
     }

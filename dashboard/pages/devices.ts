@@ -63,7 +63,7 @@ const SHOWN_ALREADY: ReadonlySet<DeviceProblemCode> = new Set([
   "DevicesQuarantined",
   "DevicesUngrouped",
 ]);
-const CONTAINER_STATES = [["failed", "unhealthy"], ["fine", "none unhealthy"]];
+const CONTAINER_STATES = [["failed", "failed or unhealthy"], ["fine", "all fine"]];
 const UNPATCHED = [...UNPATCHED_DAYS.map((days) => [`${days}`, `not for ${days} days`]), ["ever", "never"]];
 
 type FailedDeployments = ReadonlyMap<string, readonly string[]>;
@@ -120,6 +120,13 @@ function contactOf({ spec, status }: Device, nowMs: number): (typeof CONTACTS)[n
   return nowMs < (usuallyBackByMs(status) ?? 0) ? "Off as usual" : "Silent";
 }
 
+/** The filter `Silent` also finds the devices that were never seen, because the front page counts them as silent. */
+function hasLiveness(device: Device, wanted: string, nowMs: number): boolean {
+  const contact = contactOf(device, nowMs);
+  return contact === wanted ||
+    (wanted === "Silent" && contact === "Never seen" && deviceStateAt(device, nowMs) === "silent");
+}
+
 export async function devicesPage(visit: Visit): Promise<Page> {
   if (visit.query("by") === "site") return sitesPage(visit);
   const [search, state, liveness, containers, unpatched, finding] = FILTERS.map((name) => visit.query(name));
@@ -135,7 +142,7 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   const withImage = image === undefined ? undefined : await visit.imageUsers(image);
   const candidates = all.filter((device) =>
     (withImage?.has(device.metadata.name) ?? true) &&
-    (!state || agentState(device) === state) && (!liveness || contactOf(device, visit.nowMs) === liveness) &&
+    (!state || agentState(device) === state) && (!liveness || hasLiveness(device, liveness, visit.nowMs)) &&
     (!health || (device.spec.retired === undefined && deviceStateAt(device, visit.nowMs) === health)) &&
     matches(device) &&
     (!containers || containerStateOf(device, failed) === containers) &&

@@ -27,6 +27,9 @@ const TONES = {
   Stuck: "bad",
 } as const;
 
-export function stateCell(state: keyof typeof TONES): Cell {
+/** @param isPaused Whether the spec is paused. A finished rollout says so too, because its next change will not start */
+export function stateCell(state: keyof typeof TONES, isPaused = false): Cell {
+  const isFinished = state === "Ready" || state === "Complete" || state === "Soaking";
+  if (isPaused && isFinished) return { text: `${state} (paused)`, tone: TONES.Paused, inPipe: state };
   return { text: state, tone: TONES[state] };
 }

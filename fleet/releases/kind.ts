@@ -154,7 +154,7 @@ export function releaseProgress(release: AgentRelease): Progress {
  * `Replaced`. In JSON output, its state stays `NoTargets`, and `fleetctl describe` adds the past rollout as `replaced`.
  */
 function releaseCell(release: ResourceRow<AgentRelease>): Cell {
-  return stateCell(release.replaced === undefined ? releaseState(release) : "Replaced");
+  return stateCell(release.replaced === undefined ? releaseState(release) : "Replaced", release.spec.paused);
 }
 
 /** Says how many targets run the release. A replaced release has no targets, so its row shows how its rollout ended. */

@@ -187,9 +187,9 @@ function leftOutOf({ status }: TaskRun, tally: RunTally | undefined): { count: n
 }
 
 const MISSES: Readonly<Record<MissReason, string>> = {
-  offline: "never started (offline)",
+  offline: "never started (offline at the deadline)",
   revoked: "gave no result (revoked)",
-  unanswered: "never started (online)",
+  unanswered: "never started (online at the deadline)",
   unfinished: "started, but did not finish in time",
 };
 

@@ -69,8 +69,8 @@ Deno.test("a run that missed its deadline tells offline devices from failed and 
   assertEquals((await findingsOf(fleet))[0]?.slice(3), [
     "IndexRefreshFailed on os-2: the mirror is away",
     "1 device started, but did not finish in time: os-3",
-    "1 device never started (online): os-4",
-    "2 devices never started (offline): os-5, os-6",
+    "1 device never started (online at the deadline): os-4",
+    "2 devices never started (offline at the deadline): os-5, os-6",
   ]);
 });
 

@@ -71,6 +71,14 @@ export function isUpOnPrevious({ deployments = [], status }: Row): boolean {
   return status?.liveness === "Online" && failed.length > 0 && failed.every(isUpAfterRollback);
 }
 
+/** Whether a change has failed on an online device, which still or again runs the previous version. */
+export function runsPrevious({ deployments = [], status }: Row): boolean {
+  const failed = deployments.filter(({ phase }) => phase === "failed");
+  const isUp = (report: DeploymentStatus) =>
+    isUpAfterRollback(report) || (report.serving === "previous" && report.healthy === true);
+  return status?.liveness === "Online" && failed.length > 0 && failed.every(isUp);
+}
+
 export const CONTAINER_COLUMNS: readonly Column<DeviceContainer>[] = [
   { title: "CONTAINER", cell: ({ deployment, name }) => `${deployment}/${name}` },
   {
@@ -85,9 +93,12 @@ export const CONTAINER_COLUMNS: readonly Column<DeviceContainer>[] = [
   optional(1, numberColumn("RESTARTS", ({ restarts = 0 }) => restarts, "busy")),
 ];
 
-function stateCell({ isOnline, isRestored, reason, state }: DeviceContainer): CellValue {
+function stateCell({ isOnline, isRestored, nextImage, reason, startedAt, state }: DeviceContainer): CellValue {
   if (!isOnline) return toned(`${state} (last known)`, "faint");
   const text = withDetail(state, reason);
+  if (!isRestored && state === "failed" && nextImage !== undefined && startedAt !== undefined) {
+    return { text: `${text}; the previous version still runs`, tone: "busy", inPipe: text };
+  }
   return isRestored
     ? { text: "running (previous version)", tone: "busy", inPipe: text }
     : toned(text, STATE_TONES[state]);

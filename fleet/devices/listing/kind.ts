@@ -35,6 +35,7 @@ import {
   deploymentFailures,
   isUpOnPrevious,
   RESTARTS_COLUMN,
+  runsPrevious,
 } from "./containers.ts";
 import { deviceProblems, isSilent } from "../health/health.ts";
 import { activeHolds, holdText, whyLeftAlone } from "../holds.ts";
@@ -283,7 +284,7 @@ async function readRollouts(device: Device, { store }: FleetAccess) {
 
 function identityFields(details: DeviceDetails): Field[] {
   const { device, nowMs } = details;
-  const up = isUpOnPrevious(rowOf(details)) ? "up on the previous version" : undefined;
+  const up = runsPrevious(rowOf(details)) ? "up on the previous version" : undefined;
   const { metadata, spec, status } = device;
   const { agentVersion, form, arch, step, os, updaterVersion, capabilities = [] } = status ?? {};
   const agent = joined([agentVersion, form, arch], " ");
