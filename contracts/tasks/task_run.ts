@@ -23,6 +23,10 @@ import { described, withRules } from "../core/schema.ts";
 
 /** The label that makes a device a canary in every run that targets it. */
 export const CANARY_LABEL = "canary";
+/** The annotation that says who has started a task. */
+export const STARTED_BY_ANNOTATION = "fleet.nationtech.io/started-by";
+/** How many failed devices a task's history record names. */
+export const FAILED_DEVICES_NAMED_MAX = 20;
 /** Value of {@link CANARY_LABEL}. */
 export const CANARY_VALUE = "true";
 
@@ -378,6 +382,8 @@ export const taskHistoryRecord: Decoder<TaskHistoryRecord> = object({
   lastError: optional(detail),
   reasons: optional(failureReasons),
   progress: optional(progressCurve),
+  startedBy: optional(detail),
+  failedDevices: optional(list(deviceId, FAILED_DEVICES_NAMED_MAX)),
 });
 /** The history record of a run. */
 export type TaskHistoryRecord = {
@@ -409,4 +415,8 @@ export type TaskHistoryRecord = {
    */
   readonly reasons?: FailureReason[];
   readonly progress?: ProgressPoint[];
+  /** Who started the run. Absent if that is unknown. */
+  readonly startedBy?: string;
+  /** Up to 20 of the devices that count as failed, including those without a result in time. */
+  readonly failedDevices?: string[];
 };

@@ -28,6 +28,7 @@ import {
 import { ageOf, instantWithAge, joined } from "../display/format.ts";
 import { commandStep, type Step, type SuggestedAction } from "../display/suggestions.ts";
 import type { FleetAccess, ReceivedStatus } from "../ports/fleet_access.ts";
+import { STARTED_BY_ANNOTATION } from "../../contracts/tasks/task_run.ts";
 
 export type Labels = Readonly<Record<string, string>>;
 
@@ -126,7 +127,7 @@ export function ageColumn(nowMs: number): Column<Resource> {
 
 export function metadataFields(metadata: StoredMetadata, nowMs: number): Field[] {
   const notes = Object.entries(metadata.annotations ?? {})
-    .filter(([key]) => key !== IDENTITY_ANNOTATION && key !== PREDECESSOR_ANNOTATION);
+    .filter(([key]) => ![IDENTITY_ANNOTATION, PREDECESSOR_ANNOTATION, STARTED_BY_ANNOTATION].includes(key));
   return [
     ["Name", metadata.name],
     ["Labels", joined(labelPairs(metadata.labels))],

@@ -39,6 +39,7 @@ import {
 import { workloadOf } from "./registry.ts";
 import { isRefusedCopy } from "./restored_runs.ts";
 import { absenceOf } from "./targets.ts";
+import { starterOf } from "./starter.ts";
 
 export const TASK_KIND: KindDefinition<TaskRun> = {
   ...KIND_RULES.TaskRun,
@@ -107,6 +108,7 @@ async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promi
   const leftMs = timeLeftMs(task, nowMs) ?? 0;
   const fields: Field[] = [
     ...metadataFields(metadata, nowMs),
+    ["Started by", starterOf(task)],
     ["UID", metadata.uid],
     ["Workload", workloadText(spec)],
     ...placementFields(spec),

@@ -5,6 +5,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import {
+  FAILED_DEVICES_NAMED_MAX,
   TASK_PLAN_SCHEMA,
   type TaskHistoryRecord,
   type TaskPlanManifest,
@@ -12,11 +13,13 @@ import {
 } from "../../contracts/tasks/task_run.ts";
 import type { Tally } from "../rollout/tally.ts";
 import { isTimeout, runDeadlineMs, type WaveCounts } from "./run_state.ts";
+import { starterOf } from "./starter.ts";
 
 const NOTHING_LATE = { lateSucceeded: 0, lateFailed: 0 } as const;
 
 /** Builds the history record of a run. Null for a run that has not ended. */
-export function historyRecord({ metadata, spec, status }: TaskRun): TaskHistoryRecord | null {
+export function historyRecord(run: TaskRun): TaskHistoryRecord | null {
+  const { metadata, spec, status } = run;
   if (status?.completedAt === undefined || status.reason === undefined || status.expiresAt === undefined) return null;
   const { canaries, completedAt, expiresAt, failed, incapable, lastError, phase, reason, released } = status;
   return defined({
@@ -38,6 +41,7 @@ export function historyRecord({ metadata, spec, status }: TaskRun): TaskHistoryR
     expiresAt,
     completedAt,
     lastError,
+    startedBy: starterOf(run),
   });
 }
 
@@ -62,6 +66,7 @@ export function recordOfUnplannedRun(run: TaskRun, deletedAtMs: number): TaskHis
     expiresAt: new Date(runDeadlineMs(run)).toISOString(),
     completedAt: new Date(deletedAtMs).toISOString(),
     lastError: status?.lastError,
+    startedBy: starterOf(run),
   });
 }
 
@@ -70,6 +75,7 @@ interface DeletedRunFacts {
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
   readonly lastError?: string | undefined;
+  readonly startedBy?: string | undefined;
 }
 
 /**
@@ -77,7 +83,7 @@ interface DeletedRunFacts {
  * the deleted resource, so even a `fleet-operator` process that never saw the run can write it.
  */
 export function recordOfInterruptedRun(manifest: TaskPlanManifest, facts: DeletedRunFacts): TaskHistoryRecord {
-  const { canaries, deletedAtMs, lastError, others } = facts;
+  const { canaries, deletedAtMs, lastError, others, startedBy } = facts;
   return defined({
     schema: TASK_PLAN_SCHEMA,
     runId: manifest.runId,
@@ -97,14 +103,29 @@ export function recordOfInterruptedRun(manifest: TaskPlanManifest, facts: Delete
     expiresAt: manifest.expiresAt,
     completedAt: new Date(deletedAtMs).toISOString(),
     lastError,
+    startedBy,
   });
 }
 
-/** Adds two summaries to a run's history record: its failures grouped by reason, and its progress over time. */
-export function withOutcomes(record: TaskHistoryRecord, tally: Tally): TaskHistoryRecord {
+/**
+ * Adds summaries to a run's history record: its failures by reason, some failed devices, and its progress over time.
+ *
+ * @param unfinished The devices that were told to start, and have no result in time
+ */
+export function withOutcomes(
+  record: TaskHistoryRecord,
+  tally: Tally,
+  unfinished: Iterable<string> = [],
+): TaskHistoryRecord {
   const { createdAt, failed, reason, startedAt = createdAt } = record;
   const timedOut = reason !== "Deleted" && isTimeout(reason) ? failed - tally.failed.size : 0;
-  return { ...record, reasons: tally.reasons(timedOut), progress: tally.progress(Date.parse(startedAt)) };
+  const failedIds = [...tally.failedDevices().map(([id]) => id), ...timedOut > 0 ? unfinished : []];
+  return {
+    ...record,
+    reasons: tally.reasons(timedOut),
+    progress: tally.progress(Date.parse(startedAt)),
+    ...failedIds.length > 0 && { failedDevices: failedIds.slice(0, FAILED_DEVICES_NAMED_MAX).sort() },
+  };
 }
 
 /** The time from which results count as late: the run's deadline or its end, whichever comes first. */

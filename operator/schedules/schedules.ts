@@ -7,7 +7,7 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { tickKey } from "../../contracts/history/history_records.ts";
 import { TASK_HISTORY_MAX_AGE_S } from "../../contracts/core/limits.ts";
-import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
+import { isTerminalRun, STARTED_BY_ANNOTATION, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import { pastTicksIn, readAndPlan, tickRecords } from "../../fleet/schedules/past_ticks.ts";
@@ -128,7 +128,13 @@ export class Schedules {
     // before the claim expires.
     if (create !== undefined && time.nowMs() - nowMs < RUN_CLAIM_MS / 2) {
       const labels = { [SCHEDULE_UID_LABEL]: schedule.metadata.uid };
-      const created = await store.create("TaskRun", { name: create, labels, spec: schedule.spec.template });
+      const annotations = { [STARTED_BY_ANNOTATION]: `schedule ${name}` };
+      const created = await store.create("TaskRun", {
+        name: create,
+        labels,
+        annotations,
+        spec: schedule.spec.template,
+      });
       if (created.ok) log.info("run created", { schedule: name, run: create });
       if (!wasObserved(created)) return 0;
     }

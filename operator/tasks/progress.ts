@@ -208,6 +208,11 @@ export class RunProgress {
     return this.#index.keys().filter((_, index) => this.#states[index] === RELEASED).toArray();
   }
 
+  /** The devices that were sent the task, and reported no result or a late one. */
+  get withoutTimelyResult(): string[] {
+    return [...this.unfinished, ...this.#index.keys().filter((id) => this.stateOf(id) === "late")];
+  }
+
   isRebooting(deviceId: string): boolean {
     return this.#rebootingSinceMs.has(deviceId);
   }

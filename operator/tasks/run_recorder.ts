@@ -20,6 +20,7 @@ import { decodeRecord, type StoredRecord, writeRecord } from "../history/records
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
 import { RunProgress, RunResults } from "./progress.ts";
+import { starterOf } from "../../fleet/tasks/starter.ts";
 
 export class RunHistory {
   readonly #context: TaskContext;
@@ -75,7 +76,12 @@ export class RunHistory {
     if (counted === null) return run === undefined ? null : recordOfUnplannedRun(run, deletedAtMs);
     const { manifest, progress: { counts, tally } } = counted;
     return withOutcomes(
-      recordOfInterruptedRun(manifest, { deletedAtMs, ...counts, lastError: tally.lastError }),
+      recordOfInterruptedRun(manifest, {
+        deletedAtMs,
+        ...counts,
+        lastError: tally.lastError,
+        startedBy: run && starterOf(run),
+      }),
       tally,
     );
   }
@@ -111,7 +117,9 @@ export class RunHistory {
     if (record.progress !== undefined) return record;
     if (stored?.reason === record.reason) return { ...stored, ...record };
     const counted = await this.#count(record.runId, Date.parse(record.completedAt));
-    return counted === null ? record : withOutcomes(record, counted.progress.tally);
+    return counted === null
+      ? record
+      : withOutcomes(record, counted.progress.tally, counted.progress.withoutTimelyResult);
   }
 
   /**

@@ -178,6 +178,7 @@ function systemUpgradeFields(
     ["Started", instantWithAge(startedAt, nowMs)],
     ["Ended", completedAt && `${instantWithAge(completedAt, nowMs)}, after ${elapsed}`],
     ["Packages", packagesText(summary)],
+    ["Upgraded", summary.undone ? undefined : namesText(summary.upgraded)],
     ["Installed", summary.undone ? undefined : namesText(summary.installed)],
     ["Removed", summary.undone ? undefined : namesText(summary.removed)],
     ["Kept back", namesText(summary.kept)],

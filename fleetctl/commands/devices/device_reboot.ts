@@ -20,6 +20,7 @@ import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { reportNotFound } from "../listing.ts";
 import { createTask } from "../tasks/task.ts";
+import { startingAs } from "../../../fleet/tasks/starter.ts";
 
 const HELP = `
 Examples:
@@ -89,7 +90,7 @@ async function rebootCommand(options: RebootOptions, context: CommandContext): P
   await runBatch({
     what: "starting reboots",
     items: tasks,
-    run: ({ name, spec }) => createTask(fleet.store, name, spec),
+    run: ({ name, spec }) => createTask(startingAs(context.author, fleet.store), name, spec),
     done: ({ name }) => terminal.out(`${qualifiedName("TaskRun", name)} created\n`),
   }, context);
   const follow = tasks.length === 1

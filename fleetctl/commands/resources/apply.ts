@@ -52,6 +52,7 @@ import type { CommandContext, CommandRunner, FleetctlWorld } from "../../runner.
 import { warnOfVolumeExchanges } from "../../changes/volume_exchanges.ts";
 import { waitForApplied } from "./apply_wait.ts";
 import { takeTimeout } from "./wait.ts";
+import { startingAs } from "../../../fleet/tasks/starter.ts";
 
 const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
 
@@ -329,6 +330,7 @@ async function confirmNewTasks(request: ApplyRequest, context: CommandContext): 
 
 async function applyAll({ inputs, output }: ApplyRequest, context: CommandContext): Promise<void> {
   const { fleet, terminal } = context;
+  const store = startingAs(context.author, fleet.store);
   const devices = await readNamed("Device", inputs.flatMap(({ kind, name }) => kind === "Device" ? name : []), context);
   const known = ({ kind, name }: ManifestInput) => kind === "Device" ? devices.get(name) : undefined;
   const mayBeRefused = (input: ManifestInput) => {
@@ -354,7 +356,7 @@ async function applyAll({ inputs, output }: ApplyRequest, context: CommandContex
       // Device manifests can be applied in parallel. But if one could be rejected, the next waits for its result, so
       // that nothing is applied after a conflict.
       waits: (input, previous) => mustFollow(input, previous) || mayBeRefused(previous),
-      run: (input) => applyInput(fleet.store, input, known(input)),
+      run: (input) => applyInput(store, input, known(input)),
       done: (input, result) => {
         results.set(input, result);
         return print(false);

@@ -53,6 +53,7 @@ import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { getCommand } from "../resources/get.ts";
 import { isSelected, printTargets, reportNotFound, tableLayout } from "../listing.ts";
 import { WATCH_FORMATS, watchCommand } from "../resources/watch.ts";
+import { startingAs } from "../../../fleet/tasks/starter.ts";
 
 const HELP = `
 A task (TaskRun) upgrades all packages on a set of devices, and reboots a device if anything changed or a
@@ -157,7 +158,7 @@ function parseDeadline(value: string): number {
  */
 export async function taskRunCommand(
   options: ChangeOptions & OutputOptions & { readonly name: string; readonly spec: TaskRunSpec },
-  { fleet, fleet: { store }, terminal }: CommandContext,
+  { author, fleet, fleet: { store }, terminal }: CommandContext,
 ): Promise<ExitCode> {
   const { dryRun = false, name, output, spec } = options;
   if (await store.get("TaskRun", name) !== null) throw nameTakenError(name);
@@ -167,7 +168,7 @@ export async function taskRunCommand(
   await warnOfGroupSource({ fleet, terminal });
   if (!dryRun) {
     await confirmTasks([preview], options, terminal);
-    await createTask(store, name, spec);
+    await createTask(startingAs(author, store), name, spec);
   }
   const resource = qualifiedName("TaskRun", name);
   if (output === "json") await terminal.out(printableJson({ dryRun, created: !dryRun, ...preview }));

@@ -3,6 +3,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { historyFilter } from "../../../contracts/history/history_records.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../../contracts/tasks/task_schedule.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { starterOf } from "../../../fleet/tasks/starter.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { SCHEDULE_RUNS_KEPT } from "../../../operator/schedules/schedules.ts";
@@ -38,7 +39,7 @@ testOnNats("two operators create one run for a tick, and it outlives suspension 
     await world.store.delete("TaskSchedule", "nightly");
     gate.resolve();
     await tasks.until(status?.lastRun?.name ?? "", { phase: "Complete", succeeded: 1 });
-    assertEquals((await world.store.list("TaskRun")).length, 1);
+    assertEquals((await world.store.list("TaskRun")).map(starterOf), ["schedule nightly"]);
   } finally {
     gate.resolve();
     await tasks.close();

@@ -174,6 +174,7 @@ testTasks("late and missing devices fail at the deadline, as does one without a 
   const record = await tasks.history(uid, ({ lateFailed, lateSucceeded }) => lateFailed + lateSucceeded === 2);
   assertEquals([record.lateSucceeded, record.lateFailed, record.failed], [1, 1, 3]);
   assertEquals(record.reasons, [{ reason: "NoResultInTime", devices: 3 }]);
+  assertEquals(record.failedDevices, ["d2", "d3", "d4"]);
   assertEquals((await tasks.world.store.get("TaskRun", "upgrade"))?.status, status);
 });
 

@@ -1,0 +1,30 @@
+/**
+ * Records who starts a task. The starter is an annotation of the task, which programs of every release keep.
+ *
+ * @module
+ */
+import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import type { ChangeAuthor } from "../../contracts/history/history_records.ts";
+import { STARTED_BY_ANNOTATION, type TaskRun } from "../../contracts/tasks/task_run.ts";
+import { authorText } from "../history/restarts.ts";
+import type { ResourceStore } from "../ports/resource_store.ts";
+
+/** Returns who started a task, such as `ada (login admin@admins)` or `schedule os`. Tasks from kubectl name nobody. */
+export function starterOf({ metadata }: TaskRun): string | undefined {
+  const starter = metadata.annotations?.[STARTED_BY_ANNOTATION];
+  return starter ? bounded(starter, SHORT_TEXT_MAX_CHARS) : undefined;
+}
+
+/** Wraps a store so that each task that it creates names `author`, even if a copied manifest names somebody else. */
+export function startingAs(author: ChangeAuthor | undefined, store: ResourceStore): ResourceStore {
+  const starter = author && authorText(author);
+  if (starter === undefined) return store;
+  return {
+    ...store,
+    create(kind, input, ...rest) {
+      const annotations = { ...input.annotations, [STARTED_BY_ANNOTATION]: starter };
+      return store.create(kind, kind === "TaskRun" ? { ...input, annotations } : input, ...rest);
+    },
+  };
+}
