@@ -72,7 +72,8 @@ export class KeyGuard {
     const { pathname, port, search } = new URL(c.req.url);
     const cookie = `fleet-key-${port}`;
     if (isSecret(c.req.query("key"), this.#key)) {
-      setCookie(c, cookie, this.#key, { httpOnly: true, sameSite: "Strict", path: this.#root });
+      // If the address is clicked on another site, such as a web terminal, a `Strict` cookie would miss the redirect.
+      setCookie(c, cookie, this.#key, { httpOnly: true, sameSite: "Lax", path: this.#root });
       return c.redirect(this.#root, 303);
     }
     if (isSecret(getCookie(c, cookie), this.#key)) return await next();
@@ -80,6 +81,7 @@ export class KeyGuard {
     if (c.req.header("sec-fetch-site") === "none" && !this.#cameUnderRoot.has(c.req.raw)) {
       return c.redirect(this.#root + pathname.slice(1) + search, 303);
     }
+    c.header("x-fleet-key", "missing");
     return c.text("Cannot show this page without its key: open the address that 'fleetctl dashboard' printed\n", 401);
   };
 }

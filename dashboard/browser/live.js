@@ -55,6 +55,9 @@ async function update() {
     signal: AbortSignal.timeout(Number(timeoutMs)),
   });
   if (response.status === 304) return;
+  if (response.headers.has("x-fleet-key")) {
+    return "The dashboard has restarted; open the new address that 'fleetctl dashboard' printed.";
+  }
   if (response.type === "opaqueredirect" || [401, 403].includes(response.status)) {
     return "Your login has ended; reload the page.";
   }

@@ -103,6 +103,7 @@ export function isDeletion({ command }: Action): boolean {
 /** The generation that an undo goes back to, if the last stable version is not the only choice. */
 export const UNDO_GENERATION: ActionField = { name: "to", label: "Generation", chosen: true };
 
+/** Returns the actions on a rollout in the order of their buttons, which is from safe to dangerous. */
 function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
   const { attemptNoun, contentNoun, noun } = STAGED[kind];
   const whileRemovalWaits = (effect: string) =>
@@ -121,13 +122,12 @@ function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
       applies: ({ spec }) => spec.paused === true,
     },
     {
-      command: `${noun} proceed`,
-      label: "Proceed",
-      verb: "Proceed with",
-      effect: `The ${noun} ignores the failures so far, and continues. New failures hold it again.` +
-        whileRemovalWaits("devices remove its containers now instead"),
-      destructive: true,
-      applies: (resource) => resource.status?.rollout?.hold !== undefined || isRemovalPending(resource),
+      command: `${noun} undo`,
+      label: "Undo",
+      effect: `It rolls back to an earlier ${contentNoun}, and a pause ends.` +
+        whileRemovalWaits("it gets its targets back instead"),
+      fields: [UNDO_GENERATION],
+      applies: ({ metadata }) => resourceIdentity(metadata).generation > 1,
     },
     {
       command: `${noun} retry`,
@@ -136,13 +136,13 @@ function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
       applies: (resource) => targetCounts(resource).failed > 0 || resource.status?.rollout?.hold !== undefined,
     },
     {
-      command: `${noun} undo`,
-      label: "Undo",
-      effect: `It rolls back to an earlier ${contentNoun}, and a pause ends.` +
-        whileRemovalWaits("it gets its targets back instead"),
-      fields: [UNDO_GENERATION],
+      command: `${noun} proceed`,
+      label: "Proceed",
+      verb: "Proceed with",
+      effect: `The ${noun} ignores the failures so far, and continues. New failures hold it again.` +
+        whileRemovalWaits("devices remove its containers now instead"),
       destructive: true,
-      applies: ({ metadata }) => resourceIdentity(metadata).generation > 1,
+      applies: (resource) => resource.status?.rollout?.hold !== undefined || isRemovalPending(resource),
     },
   ];
 }

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { HOST_LOGS } from "../../contracts/containers/logs.ts";
+import { HOST_LOGS, type HostLogName } from "../../contracts/containers/logs.ts";
 import { containersOf } from "../../fleet/devices/listing/containers.ts";
 import { printableLogLine } from "../../lib/printable.ts";
 import { type ActionField, commandLine, type RunCommand, shellText } from "../model/actions.ts";
@@ -33,7 +33,16 @@ const LOGS = {
   fields: [{ name: "operand", label: "Container" }, { name: "host", label: "Host" }, ...LIMITS],
 };
 
-const OPTIONS = [...LOGS.fields, { name: "previous", label: "Previous" }];
+/** Only `fleetctl` has this option. A help desk always waits long enough for a slow link. */
+const TIMEOUT: ActionField = { name: "timeout", label: "Timeout", hint: "60s" };
+
+const HOST_LOG_CONTENTS: Readonly<Record<HostLogName, string>> = {
+  agent: "The agent's lines in the host's journal, including its earlier runs and how each ended.",
+  updater: "The lines of the updater, which installs agents and starts system upgrades.",
+  "system-upgrade": "What apt and dpkg printed while they changed packages, and the log of the upgrade trial.",
+  kernel: "The kernel's lines, such as those about disks, or about a process killed for lack of memory.",
+};
+const AGENT_LOG_CONTENT = 'The agent\'s own lines since it last started. After a crash, see "host: agent".';
 
 export async function logsPage(visit: Visit, name: string, run: RunCommand): Promise<Page> {
   const device = visit.live.view.devices.get(name) ?? await visit.readStoredResource("Device", name);
@@ -43,7 +52,9 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
   form.set("operand", container ?? "");
   const tail = visit.query("tail") ?? TAIL_DEFAULT;
   form.set("tail", tail === "all" || Number(tail) > TAIL_MAX ? `${TAIL_MAX}` : tail);
-  const command = commandLine(LOGS, name, form, previous ? ["--previous"] : []);
+  const timeout = visit.canAct ? [TIMEOUT] : [];
+  const fields = [...LOGS.fields, ...timeout];
+  const command = commandLine({ ...LOGS, fields }, name, form, previous ? ["--previous"] : []);
   const [{ notes, ok, output }, rows] = await Promise.all([run(command), visit.rowsWithContainers([device])]);
 
   const containers = rows.flatMap((row) => containersOf(row, visit.nowMs))
@@ -60,21 +71,24 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
   const inputs = [
     container && h`<input type="hidden" name="container" value="${container}">`,
     host && h`<input type="hidden" name="host" value="${host}">`,
-    LIMITS.map(({ hint, label, name }) =>
+    [...LIMITS, ...timeout].map(({ hint, label, name }) =>
       h`<label>${label} <input name="${name}" value="${form.get(name) ?? ""}" placeholder="${hint}" size="12"
         autocapitalize="none"></label>`
     ),
     (container || host) && h`<label class="check"><input type="checkbox" name="previous" ${previous && "checked"}>
       Previous ${host ? "boot" : "container"}</label>`,
   ];
+  const hostLog = HOST_LOGS.find((known) => known === host);
+  const content = hostLog ? HOST_LOG_CONTENTS[hostLog] : !container && !host && AGENT_LOG_CONTENT;
   const title = `Logs of ${name}`;
   const back = link(resourcePath("Device", name), device.status?.inventory?.hostName ?? name);
   const body = h`${heading(title, ["Device ", back])}
     <div class="panel" id="logs">
       <nav class="counts tabs" aria-label="Logs">${tabs}</nav>
+      ${content && remark(content)}
       <form class="filter">${inputs}<button class="button primary">Read again</button></form>
       ${
-    inFormTerms(notes, OPTIONS).split("\n").map((note) =>
+    inFormTerms(notes, [...fields, { name: "previous", label: "Previous" }]).split("\n").map((note) =>
       note && h`<p class="banner">${formatTimes(note.replace(/^fleetctl: /, ""))}</p>`
     )
   }

@@ -6,7 +6,7 @@
  */
 import type { TaskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { DEVICE_STATES } from "../../fleet/devices/health/device_state.ts";
-import { age } from "../../fleet/display/format.ts";
+import { age, joined } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/rollout/rollout_history.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { SiteCounts } from "../../fleet/status/fleet_counts.ts";
@@ -124,9 +124,11 @@ function fleetPanel(
 ): MarkupContent {
   return view.devices.size > 0 && panel(
     "The fleet",
+    h`<h3>Agent versions</h3>`,
     renderShares(
       AGENT_STATES.map(([state, text, style]) => [`agent ${text}`, style, states.get(state) ?? 0, { state }]),
     ),
+    h`<h3>Devices and their applications</h3>`,
     renderShares(DEVICE_STATES.map((health) => [health, STATE_STYLES[health], report.states[health], { health }])),
   );
 }
@@ -163,8 +165,12 @@ function sitesPanel({ sites }: FindingsReport): MarkupContent {
   const trouble = ({ devices, failed, states: { down, silent } }: SiteCounts) =>
     Math.max(failed, down + silent) / devices;
   const text = ({ devices, failed, states: { down, silent } }: SiteCounts) =>
-    `${formatCount(devices, "device")}: ${formatNumber(down)} down, ${formatNumber(silent)} silent, ${
-      formatCount(failed, "failed agent upgrade")
+    `${formatCount(devices, "device")}: ${
+      joined([
+        down > 0 ? `${formatNumber(down)} down` : undefined,
+        silent > 0 ? `${formatNumber(silent)} silent` : undefined,
+        failed > 0 ? formatCount(failed, "failed agent upgrade") : undefined,
+      ]) ?? "no problems"
     }`;
   const worstFirst = sites.toSorted((a, b) => trouble(b) - trouble(a));
   const tiles = worstFirst.slice(0, SHOWN_MAX.siteTiles).map((site) => {
@@ -174,13 +180,16 @@ function sitesPanel({ sites }: FindingsReport): MarkupContent {
       sitePath(site.site)
     }" title="${label}" aria-label="${label}" tabindex="-1">${sign}</a>`;
   });
-  const named = worstFirst.slice(0, SHOWN_MAX.sites).map((site) =>
+  const named = worstFirst.filter((site) => trouble(site) > 0).slice(0, SHOWN_MAX.sites).map((site) =>
     h`<li>${link(sitePath(site.site), site.site || '""')} <span class="faint">${text(site)}</span></li>`
   );
   return sites.length > 0 &&
     panel(
       "Sites",
-      h`<p class="tiles">${tiles}</p><ul class="rows">${named}</ul>`,
+      h`<p class="tiles">${tiles}</p>`,
+      named.length > 0
+        ? h`<ul class="rows">${named}</ul>`
+        : remark("No site has a device that is down, silent or failed."),
       link("/devices?by=site", "Devices by site"),
     );
 }

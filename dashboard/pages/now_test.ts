@@ -5,6 +5,7 @@ import { addDevices, target } from "../../testing/fleetctl/troubled_fleet.ts";
 import { LiveFleet } from "../model/live_fleet.ts";
 import { Visit } from "../model/visit.ts";
 import { h } from "../parts/markup.ts";
+import { devicesPage } from "./devices.ts";
 import { nowPage } from "./now.ts";
 
 Deno.test("the front page says which of its counts are about agents, and marks a site that is down", async () => {
@@ -21,10 +22,23 @@ Deno.test("the front page says which of its counts are about agents, and marks a
       "agent up to date <b>3</b>",
       "down <b>2</b>",
       'class="tile bad"',
-      "2 devices: 2 down, 0 silent, 0 failed agent upgrades",
+      "2 devices: 2 down</span></li></ul>",
+      "Agent versions",
       "Devices by site",
     ]
   ) {
     assertStringIncludes(page, text);
+  }
+});
+
+Deno.test("a device that was never seen is silent on the front page, and both filters for that find it", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.store.create("Device", { name: "boxed", labels: {}, spec: { groups: ["edge"] } });
+  const live = new LiveFleet(fleet.access, silentLogger);
+  for (const device of await fleet.store.list("Device")) live.view.putDevice("boxed", device);
+  const visit = (query: string) => new Visit(live, new URL(`http://localhost/?${query}`), false);
+  assertStringIncludes(String(await h`${(await nowPage(visit(""))).body}`), "silent <b>1</b>");
+  for (const query of ["liveness=Silent", "health=silent"]) {
+    assertStringIncludes(String(await h`${(await devicesPage(visit(query))).body}`), "/devices/boxed");
   }
 });

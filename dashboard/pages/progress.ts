@@ -51,6 +51,11 @@ import {
 } from "../parts/markup.ts";
 import type { Visit } from "../model/visit.ts";
 import { familiarName, hostAndSiteColumns, sortedBySiteAndHost } from "../../fleet/devices/listing/familiar_names.ts";
+import type { SystemUpgradeSummary } from "../../contracts/updater/system_upgrade.ts";
+import { addCount } from "../../fleet/rollout/timeline.ts";
+
+/** Maximum number of packages that a task's page names. */
+const PACKAGES_LISTED_MAX = 300;
 
 export async function releaseProgress(visit: Visit, release: AgentRelease): Promise<MarkupContent> {
   const { live, live: { view }, nowMs } = visit;
@@ -107,13 +112,28 @@ export async function runProgress(visit: Visit, run: TaskRun): Promise<MarkupCon
   if (listing === undefined) return [await renderProgress(visit, curve), panel("Devices", READING)];
   const inPhase = (phase: string) =>
     phase === "left-out" ? listing.leftOut : listing.targets.filter((target) => isInPhase(target, phase, run));
-  return await renderProgress(visit, curve, {
+  const progressPanels = await renderProgress(visit, curve, {
     counts: TASK_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
     inPhase,
     failure: (target) =>
       isInPhase(target, "failed", run) && (target.state === "failed" ? reasonOf(target) : "NoResultInTime"),
     columns: taskDeviceColumns,
   });
+  return [progressPanels, packagesPanel(listing.targets.flatMap(({ status }) => reportedValue(status)?.summary ?? []))];
+}
+
+/** Names the packages that a task has upgraded, the most widespread first. */
+function packagesPanel(summaries: readonly SystemUpgradeSummary[]): MarkupContent {
+  const groups = summaries.flatMap(({ undone, upgraded }) => undone ? [] : upgraded ?? []);
+  const counts = new Map<string, number>();
+  for (const { names } of groups) for (const name of names) addCount(counts, name, 1);
+  const packages = [...counts].sort(([a, one], [b, other]) => other - one || a.localeCompare(b));
+  const items = [...Map.groupBy(packages.slice(0, PACKAGES_LISTED_MAX), ([, count]) => count)].map(([count, same]) =>
+    h`<dt>On ${formatCount(count, "device")}</dt><dd>${same.map(([name]) => name).join(", ")}</dd>`
+  );
+  const isCut = packages.length > PACKAGES_LISTED_MAX || groups.some(({ count, names }) => count > names.length);
+  return items.length > 0 &&
+    panel("Upgraded packages", h`<dl>${items}</dl>`, isCut && remark("More were upgraded than this list names."));
 }
 
 export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Promise<MarkupContent> {

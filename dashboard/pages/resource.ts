@@ -5,6 +5,7 @@
  * @module
  */
 import { accepts } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
@@ -23,7 +24,7 @@ import { withLabelAuthors } from "../../fleet/history/label_authors.ts";
 import { rolloutsSection } from "../../fleet/rollout/rollout_history.ts";
 import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
-import { actionPath, actionsFor, APPLY } from "../model/actions.ts";
+import { actionPath, actionsFor, APPLY, isRemovalPending } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
 import {
   advicePanel,
@@ -58,6 +59,7 @@ import {
 import { deploymentProgress, endedRunProgress, releaseProgress, runProgress } from "./progress.ts";
 import { workloadText } from "../../fleet/tasks/kind.ts";
 import { familiarName } from "../../fleet/devices/listing/familiar_names.ts";
+import { starterOf } from "../../fleet/tasks/starter.ts";
 
 /** How many ended task runs one page lists. */
 export const DASHBOARD_RUNS_MAX = 50;
@@ -83,7 +85,7 @@ const EXTRAS: { readonly [K in ResourceKind]: Extras<ResourceOf[K]> } = {
     history: (visit, name, exists) => rolloutHistory(visit, "FleetDeployment", name, exists),
   },
   TaskSchedule: { history: scheduleHistory },
-  Device: { progress: upgradePhases },
+  Device: { progress: upgradePhases, history: deviceTasks },
 };
 
 /** The fields of a resource's description that appear under the page's heading, and are left out of its details. */
@@ -137,6 +139,7 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
     [" ", knownAs(resource)],
     leadFields.map((field) => fields.get(field) && [" · ", cell(fields.get(field))]),
     awaited && ` · waits for ${awaited}`,
+    resource.kind === "TaskRun" && starterOf(resource) && ` · started by ${starterOf(resource)}`,
   ];
   const isDetailField = ([field]: Field) => field !== "Name" && !leadFields.includes(field);
   const details = blocks.map((block) => "fields" in block ? { fields: block.fields.filter(isDetailField) } : block);
@@ -175,10 +178,16 @@ function devicePanels(
 ): MarkupContent {
   const containers = blocks.filter((block) => isSection(block, "Containers"));
   const health = blocks.filter((block) => isSection(block, "Health"));
+  const isHistory = (block: Block) => isSection(block, "History") || isSection(block, "Requested restarts");
+  // One panel has the device's changes, and its restarts under a heading of their own.
+  const history = blocks.filter(isHistory).flatMap((block) =>
+    isSection(block, "History") && "blocks" in block ? block.blocks : block
+  );
+  const others = blocks.filter((block) => !containers.includes(block) && !health.includes(block) && !isHistory(block));
   return [
     description(containers, panel, canSupport ? ([name]) => containerButtons(device, cellText(name) ?? "") : undefined),
     advice,
-    description([...health, ...blocks.filter((block) => !containers.includes(block) && !health.includes(block))]),
+    description([...health, ...others, section("History", ...history)]),
   ];
 }
 
@@ -209,7 +218,15 @@ async function describe<K extends ResourceKind>(
 ): Promise<Description | undefined> {
   const load = async (fleet: FleetAccess) => await KINDS[kind].describe(resource, fleet.nowMs(), fleet);
   const { generation, uid } = resource.metadata;
-  return await (kind === "Device" ? visit.read(`device ${uid} ${generation}`, load) : load(withCachedRollouts(visit)));
+  if (kind === "Device") return await visit.read(`device ${uid} ${generation}`, load);
+  const loadFresh = () => load(withCachedRollouts(visit));
+  // During an outage a read fails only after a long wait, so the page gets what is cached, or goes without.
+  if (visit.live.oldSinceMs !== undefined) return await visit.read(`described ${uid} ${generation}`, loadFresh);
+  return await loadFresh().catch((error) => {
+    if (!isFleetError(error)) throw error;
+    visit.notes.add(`Part of this page is missing or old: ${errorText(error)}`);
+    return undefined;
+  });
 }
 
 /** Wraps the fleet so that rollout history comes from the cache, instead of being read on every refresh of a page. */
@@ -306,6 +323,7 @@ async function runRecord(visit: Visit, name: string, exists: boolean): Promise<M
   if (runs === undefined) return READING;
   const run = runs.find((run) => run.name === name && run.runId === (visit.query("uid") ?? run.runId));
   return run && [
+    run.failedDevices && failedDevicesPanel(run.failedDevices, run.failed),
     await endedRunProgress(visit, run),
     description([{
       fields: [
@@ -313,6 +331,7 @@ async function runRecord(visit: Visit, name: string, exists: boolean): Promise<M
         ["Workload", workloadText(run.spec)],
         ...placementFields(run.spec),
         ["Created", run.createdAt],
+        ["Started by", run.startedBy],
         ["Ended", run.completedAt],
         ["Late results", `${run.lateSucceeded} succeeded, ${run.lateFailed} failed`],
         ["Last error", run.lastError],
@@ -321,11 +340,45 @@ async function runRecord(visit: Visit, name: string, exists: boolean): Promise<M
   ];
 }
 
+function failedDevicesPanel(named: readonly string[], count: number): MarkupContent {
+  const links = named.map((id, index) => [index > 0 && ", ", link(resourcePath("Device", id), id)]);
+  return panel("Failed devices", h`<p>${links}${count > named.length && `, and ${count - named.length} more`}</p>`);
+}
+
+/** Lists the upgrades and reboots that a device still reports, with who started each. */
+async function deviceTasks(visit: Visit, name: string, exists: boolean): Promise<MarkupContent> {
+  if (!exists) return undefined;
+  const [tasks, ended] = await Promise.all([
+    visit.read(`tasks of ${name}`, (fleet) => fleet.systemUpgrades(name)),
+    visit.endedRuns(),
+  ]);
+  const rows = (tasks?.found ?? []).slice(0, DASHBOARD_RUNS_MAX).flatMap(({ isReboot, runId, runName }) => {
+    const stored = visit.live.view.runs.get(runName ?? "");
+    const record = ended?.find((record) => record.runId === runId);
+    const starter = stored?.metadata.uid === runId ? starterOf(stored) : record?.startedBy;
+    const name = runName ?? record?.name;
+    return name && starter ? [{ isReboot, name, runId, starter }] : [];
+  });
+  const list = table(
+    "Tasks",
+    [
+      { title: "NAME", cell: ({ name }) => name },
+      { title: "TASK", cell: ({ isReboot }) => isReboot ? "reboot" : "upgrade" },
+      { title: "STARTED BY", cell: ({ starter }) => starter },
+    ],
+    rows,
+    endedRunPath,
+  );
+  return list && panel("Who started its tasks", list);
+}
+
 /**
  * Whether undo would be refused because there is no stable version to roll back to. False until the history has been
  * read.
  */
 async function refusesUndo(visit: Visit, resource: StagedResource): Promise<boolean> {
+  // An undo that restores targets needs no earlier version.
+  if (isRemovalPending(resource)) return false;
   const { generation, uid } = resource.metadata;
   const way = await visit.read(`way back ${uid} ${generation}`, (fleet) => readRollbackTargets(resource, fleet));
   return way !== undefined && way.lastGood === undefined;

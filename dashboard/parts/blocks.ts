@@ -210,7 +210,7 @@ export function controls(
 
 /**
  * Returns the first action that a resource's findings (its reported problems) suggest and that is among `offered`. It
- * never returns `proceed` or `delete`: findings mention both, but a page must not encourage either.
+ * never returns `proceed`, `retry` or `delete`: findings mention them, but none of them cures a bad change.
  */
 export function advisedAction(
   findings: readonly Finding[],
@@ -218,7 +218,7 @@ export function advisedAction(
   name: string,
 ): Action | undefined {
   return findings.flatMap(({ actions = [] }) => actions)
-    .filter((one) => one.name === name && one.verb !== "proceed" && one.verb !== "delete")
+    .filter((one) => one.name === name && !["proceed", "retry", "delete"].includes(one.verb))
     .flatMap((one) => offered.filter(({ command }) => command === subcommandOf(one)))
     .at(0);
 }
@@ -274,7 +274,7 @@ function explanation(visit: Visit, finding: Finding): Markup {
   const showsSubject = first?.verb === "devices" || (first?.verb === "describe" && first.noun !== "device");
   const isCommandNeedless = isOwnPage && showsSubject;
   const answers = [
-    canAct && !isOwnPage && suggested.map((action) => button(action, name, action === main ? "primary" : "")),
+    canAct && !isOwnPage && suggested.map((action) => button(action, name, action === main ? "primary" : undefined)),
     devices && !isCommandNeedless && h`<a class="button" href="${devices}">Show devices</a>`,
     logs && h`<a class="button" href="${logs}">Show logs</a>`,
     !isCommandNeedless && copyable(command),
@@ -316,7 +316,9 @@ function devicesPath({ code, subject, urgent }: Finding, action: SuggestedAction
   if (code === "SiteSilent" || code === "SiteDown") return path;
   // Filter silent devices by health only if the problem is not urgent. A wholly silent fleet is urgent even before its
   // intermittent devices are overdue, and the filter would hide those devices.
-  if (code === "DevicesSilent") return withQuery(path, { liveness: "Silent", health: urgent ? undefined : "silent" });
+  if (code === "DevicesSilent") {
+    return withQuery(path, { liveness: "Silent", finding: code, health: urgent ? undefined : "silent" });
+  }
   const isOfDevices = subject === "fleet" && code !== "Unreadable" && DEVICE_PROBLEMS.some((one) => one === code);
   if (isOfDevices) return withQuery(path, { finding: code });
   const { name, noun, phase, verb } = action ?? {};

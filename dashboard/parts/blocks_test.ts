@@ -58,7 +58,7 @@ Deno.test("a finding's buttons follow its actions, whatever its text says", asyn
       next: "Do not run 'fleetctl deployment pause web'",
       ...suggestion,
     });
-    return Array.from(String(card).matchAll(/class="button ?" href="([^"]+)"/g), ([, href]) => href);
+    return Array.from(String(card).matchAll(/class="button ?(?:bad)?" href="([^"]+)"/g), ([, href]) => href);
   };
   const pause = suggest(rolloutAction("deployment", "pause", "web"));
   const list = suggest(devicesAction("deployment", "web", "failed"));

@@ -106,7 +106,10 @@ browserTest("one's own dashboard", async (page, t) => {
 
   await t.step("requires its key, and then removes it from the address", async () => {
     for (const path of ["/", "/?key=wrong"]) assertEquals((await open(path))?.status(), 401);
-    await page.goto(dashboard.url);
+    // A web terminal shows the address on another site.
+    await page.goto(`data:text/html,<a href="${dashboard.url}">open</a>`);
+    await page.getByRole("link").click();
+    await page.locator("[data-poll-ms]").waitFor();
     assertEquals([new URL(page.url()).search, await page.evaluate("document.cookie")], ["", ""]);
     await sees(page, "main", "The fleet has no devices", "its data is lost");
   });
@@ -370,6 +373,8 @@ browserTest("one's own dashboard", async (page, t) => {
     await open("/runs");
     await press("Start a task", "--group=edge --group=lab", { Name: "once", Groups: "edge, lab" });
     await sees(page, "#ended-runs", "once");
+    await open("/runs/once");
+    await sees(page, ".lead", `started by ${MARKUP} (login admin@admins)`);
   });
 
   await t.step("starts no task whose name somebody else has taken since the preview", async () => {
@@ -417,6 +422,12 @@ browserTest("one's own dashboard", async (page, t) => {
       assertEquals(await world.store.get(kind, name), null);
     }
     assertEquals([...unpressed], []);
+  });
+
+  await t.step("tells an open tab that its key is gone", async () => {
+    await open("/");
+    await page.context().clearCookies();
+    await sees(page, "#offline", "open the new address");
   });
 
   await t.step("reports a missing permission as fleetctl does", async () => {

@@ -182,7 +182,7 @@ browserTest("a device's page", async (page, t) => {
     await sees(page, ".dialog", `timetable/app restarted on ${ID}`);
     await page.reload();
     await click("Continue");
-    await sees(page, "#requested-restarts tr:has-text('Restarted')", `${MARKUP} (login admin@admins)`);
+    await sees(page, "#history tr:has-text('Restarted')", `${MARKUP} (login admin@admins)`);
     assertEquals(restarted, ["app"]);
   });
 
@@ -291,7 +291,7 @@ browserTest("a device's page", async (page, t) => {
   await t.step("restarts for a help desk under the name that the proxy gives", async () => {
     await page.goto(`${root}/devices/${ID}`);
     for (const name of ["Restart timetable/app", "Yes, restart", "Continue"]) await click(name);
-    await sees(page, "#requested-restarts tr:has-text('Restarted')", "süd (login helpdesk@fleet)");
+    await sees(page, "#history tr:has-text('Restarted')", "süd (login helpdesk@fleet)");
     assertEquals(restarted.length, 3);
   });
 
@@ -329,7 +329,7 @@ browserTest("a device's page", async (page, t) => {
     assertEquals((await post(secret, "bob", ada)).status(), 410);
     await Promise.all([post(secret, "ada", ada), post(secret, "bob", bob)]);
     await page.goto(`${root}/devices/${ID}`);
-    await sees(page, "#requested-restarts tr:has-text('Restarted')", "ada (login", "bob (login");
+    await sees(page, "#history tr:has-text('Restarted')", "ada (login", "bob (login");
     assertEquals(restarted.length, 5);
   });
 

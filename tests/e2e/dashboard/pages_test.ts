@@ -91,6 +91,11 @@ browserTest("a team's dashboard", async (page, t) => {
     assert(await page.locator("#details dl").isVisible());
   });
 
+  await t.step("finds a device whose change has failed with the filter for containers", async () => {
+    await open("/devices?containers=failed");
+    await sees(page, "#devices", "till-00041");
+  });
+
   await t.step("passes axe's accessibility rules, light and dark", async () => {
     for (const path of ["/runs?page=2", "/runs/os-north?phase=failed", "/devices?q=till-00001", "/"]) {
       await open(path);
@@ -141,7 +146,12 @@ browserTest("a team's dashboard", async (page, t) => {
   await t.step("says that it is stale while NATS is frozen, and when the dashboard is gone", async () => {
     await open("/");
     await plane.server.pause();
-    await sees(page, "#outage", "lost contact with the fleet at").finally(() => plane.server.resume());
+    try {
+      await sees(page, "#outage", "lost contact with the fleet at");
+      assertEquals((await open("/deployments/timetable"))?.status(), 200);
+    } finally {
+      await plane.server.resume();
+    }
     await plane.server.restart();
     await sees(page, "header", "Live at");
     assertEquals(await dashboard.child.stop(), 0);
