@@ -20,6 +20,7 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
 import { siteAndHostKey, sortedBySiteAndHost } from "../../fleet/devices/listing/familiar_names.ts";
+import { OperatorGrace } from "./operator_grace.ts";
 
 /** How long a page waits for a read from NATS before it answers with what it has, in ms. */
 export const DASHBOARD_READ_WAIT_MS = 300;
@@ -138,6 +139,7 @@ export class LiveFleet {
   readonly fleet: FleetAccess;
   readonly view = new FleetView();
   readonly reads = new ReadCache(systemClock);
+  readonly operatorGrace = new OperatorGrace();
   readonly states = new Map<AgentState, number>();
   /** The decoding error of each unreadable resource, by kind and name. */
   readonly unreadable = new Map<ResourceKind, Map<string, string>>();

@@ -244,7 +244,8 @@ export class Visit {
     // While the dashboard has no contact with the fleet, compute the findings as of the last contact. Otherwise every
     // deadline that passes would be blamed on the operator.
     const report = statusReport(view, this.live.oldSinceMs ?? this.nowMs);
-    const findings = isLoaded ? report.findings : report.findings.filter(needsNoDevices);
+    const all = this.live.operatorGrace.filter(report.findings, view, this.live.oldSinceMs ?? this.nowMs);
+    const findings = isLoaded ? all : all.filter(needsNoDevices);
     return { ...report, findings, isComplete: usage !== undefined && checks.every(Boolean) };
   }
 

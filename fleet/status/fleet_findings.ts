@@ -36,17 +36,24 @@ export function fleetFindings(view: FleetView, nowMs: number): Finding[] {
     .flatMap((find) => [...find(view, nowMs)]);
 }
 
+function definitionsOf({ deployments, releases, runs, schedules }: FleetView) {
+  return [...releases.values(), ...deployments.values(), ...runs.values(), ...schedules.values()];
+}
+
+/** The resources whose latest change the operator has not acted on yet. */
+export function unobservedResources(view: FleetView) {
+  return definitionsOf(view).filter(({ metadata: { generation }, status }) =>
+    (status?.observedGeneration ?? generation) < generation
+  );
+}
+
 function* overdueWork(view: FleetView): Iterable<OverdueWork> {
   yield* view.overdue;
-  for (const resources of [view.releases, view.deployments, view.runs, view.schedules]) {
-    for (const resource of resources.values()) {
-      const { metadata: { creationTimestamp, generation }, status } = resource;
-      const subject = subjectOf(resource);
-      if (status === undefined) yield { what: `${subject} has no status`, sinceMs: Date.parse(creationTimestamp) };
-      else if ((status.observedGeneration ?? generation) < generation) {
-        yield { what: `The change to ${subject} has not taken effect`, sinceMs: undefined };
-      }
-    }
+  for (const resource of definitionsOf(view).filter(({ status }) => status === undefined)) {
+    yield { what: `${subjectOf(resource)} has no status`, sinceMs: Date.parse(resource.metadata.creationTimestamp) };
+  }
+  for (const resource of unobservedResources(view)) {
+    yield { what: `The change to ${subjectOf(resource)} has not taken effect`, sinceMs: undefined };
   }
   for (const [name, run] of view.runs) {
     if (run.status?.completedAt !== undefined) continue;

@@ -1,0 +1,20 @@
+import { assertEquals } from "@std/assert";
+import { LIVENESS_OVERDUE_MS } from "../../fleet/liveness/liveness.ts";
+import { fleetFindings } from "../../fleet/status/fleet_findings.ts";
+import { FleetView } from "../../fleet/status/fleet_view.ts";
+import { deployment } from "../../testing/samples/operator_samples.ts";
+import { OperatorGrace } from "./operator_grace.ts";
+
+Deno.test("a page calls the operator behind only once a change has waited, or other work is overdue", () => {
+  const [grace, view, web] = [new OperatorGrace(), new FleetView(), deployment({ name: "web" })];
+  const isBehind = (generation: number, observedGeneration: number, nowMs: number) => {
+    const status = { targets: 0, ready: 0, pending: 0, failed: 0, observedGeneration };
+    view.deployments.set("web", { ...web, metadata: { ...web.metadata, generation }, status });
+    return grace.filter(fleetFindings(view, nowMs), view, nowMs).length > 0;
+  };
+  const wait = LIVENESS_OVERDUE_MS;
+  assertEquals([isBehind(2, 1, 0), isBehind(3, 1, wait - 1), isBehind(3, 1, wait)], [false, false, true]);
+  assertEquals(isBehind(4, 3, 2 * wait), false);
+  view.overdue = [{ what: "Its heartbeat is late", sinceMs: wait }];
+  assertEquals(isBehind(4, 3, 2 * wait), true);
+});
