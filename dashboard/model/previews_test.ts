@@ -1,6 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { systemClock } from "../../lib/deadline.ts";
-import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { ago, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";
 import type { RunCommand } from "./actions.ts";
 import { PREVIEW_VALID_MS, Previews, PREVIEWS_MAX, PREVIEWS_MAX_CHARS } from "./previews.ts";
 import { readChanged, readStamps, stampCheckingStore } from "./stamps.ts";
@@ -67,4 +68,24 @@ Deno.test("a command writes a resource only if nobody else has changed it since 
   assertEquals((await readChanged(fleet.store, stamps)).length, 1);
   const overwrite = async () => await mine.changeSpec(WEB.kind, WEB.name, { soakSeconds: 1 }, await version());
   await assertRejects(overwrite, Error, "changed since your preview");
+});
+
+Deno.test("a hold or a pending removal outdates a preview, and a rollout's progress does not", async () => {
+  const counts = { targets: 2, ready: 0, pending: 2, failed: 0, observedGeneration: 1 };
+  const retained = { devices: 2, generation: 1, removeAt: ago(-3_600_000) };
+  for (
+    const [change, kind] of [
+      [{ ready: 1, pending: 1 }, "done"],
+      [{ rollout: heldRollout("CanaryFailed") }, "outdated"],
+      [{ retained }, "outdated"],
+    ] as const
+  ) {
+    const fleet = await MemoryFleet.open();
+    await fleet.deployment("web", {}, counts);
+    const preview = new Previews(systemClock).add({ ...PROPOSAL, stamps: await readStamps(fleet.store, [WEB]) });
+    const version = (await fleet.store.get(WEB.kind, WEB.name))?.metadata.resourceVersion ?? "";
+    assert((await fleet.store.replaceStatus(WEB.kind, WEB.name, { ...counts, ...change }, version)).ok);
+    await preview.confirm(fleet.store, succeed);
+    assertEquals(preview.outcome?.kind, kind);
+  }
 });
