@@ -135,7 +135,8 @@ export class KubeClient {
     do {
       const query = { limit: String(KUBE_PAGE_ITEMS), continue: next };
       const page = await this.request<KubePage>({ ...request, query });
-      yield page;
+      // An empty list of metadata has null for its items.
+      yield { ...page, items: page.items ?? [] };
       next = page.metadata.continue ?? "";
     } while (next !== "");
   }
