@@ -16,6 +16,7 @@ export const TRIAL_OBSTACLES = [
   "TooLittleSpace",
   "ReleaseChange",
   "KernelRemoved",
+  "BootPartitionChanged",
   "ConnectsLate",
   "GuardFailed",
 ] as const;

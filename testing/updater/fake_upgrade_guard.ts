@@ -28,6 +28,8 @@ export class FakeUpgradeGuard implements UpgradeGuard {
   setting: TrialSetting = "requested";
   /** What prevents keeping the system. With `GuardFailed`, the guard fails before it writes its record. */
   obstacle: TrialObstacleReason | undefined;
+  /** The packages that change a Raspberry Pi's boot partition. Undefined on any other device. */
+  bootPackages: readonly string[] | undefined;
   record: UpgradeRecord | null = null;
   kept: SystemCopy | undefined;
   /** Whether the guard expects dpkg to run: after `keep`, and before `finish`. */
@@ -44,6 +46,10 @@ export class FakeUpgradeGuard implements UpgradeGuard {
 
   readSetting(): Promise<TrialSetting> {
     return Promise.resolve(this.setting);
+  }
+
+  isRaspberryPi(): Promise<boolean> {
+    return Promise.resolve(this.bootPackages !== undefined);
   }
 
   read(): Promise<UpgradeRecord | null> {
@@ -63,10 +69,12 @@ export class FakeUpgradeGuard implements UpgradeGuard {
       ? "verdict=installed"
       : `verdict=accepted\nobstacle=${this.obstacle}\ncause=a test says so`;
     this.record = this.#recordWith(fields, attemptId);
+    await this.#dropForBootPartition();
     return undefined;
   }
 
   async finish(): Promise<void> {
+    await this.#dropForBootPartition();
     if (!this.isUpgrading) return;
     this.isUpgrading = false;
     if ((await this.#copySystem()).isUnfinished) return this.beginTrial();
@@ -100,6 +108,15 @@ export class FakeUpgradeGuard implements UpgradeGuard {
     this.kept.restore();
     const fields = end === "fails" ? "is_suspect=yes\ncause=the network was down" : "cause=NATS was down\nis_late=yes";
     this.#end({ ...this.#recordWith(`verdict=undecided\n${fields}`), brought });
+  }
+
+  async #dropForBootPartition(): Promise<void> {
+    if (this.kept === undefined || this.bootPackages === undefined) return;
+    const changer = (await this.#brought()).find(({ name }) => this.bootPackages?.includes(name));
+    if (changer === undefined) return;
+    this.#end(
+      this.#recordWith(`verdict=accepted\nobstacle=BootPartitionChanged\ncause=${changer.name} has changed it`),
+    );
   }
 
   async #brought(): Promise<PackageVersion[]> {

@@ -18,6 +18,7 @@ import { KERNEL_LOG } from "./kernel_log.ts";
 import { FAULT_SCENARIOS } from "./raspberry_pi/faults.ts";
 import { KERNEL_SCENARIOS } from "./raspberry_pi/kernel_upgrades.ts";
 import { PAGE_SIZE_SCENARIOS } from "./raspberry_pi/page_size.ts";
+import { PI_TRIAL } from "./raspberry_pi/trial.ts";
 import { STOCK_PODMAN } from "./stock_podman.ts";
 
 /*
@@ -69,7 +70,7 @@ function onMachines({ options: { updaterBounds: _fast, ...options } = {}, ...sce
   return { ...scenario, options: { ...BOUNDS, ...options } };
 }
 
-const PI_SCENARIOS: readonly Scenario[] = [...KERNEL_SCENARIOS, ...FAULT_SCENARIOS, ...PAGE_SIZE_SCENARIOS];
+const PI_SCENARIOS: readonly Scenario[] = [...KERNEL_SCENARIOS, ...FAULT_SCENARIOS, ...PAGE_SIZE_SCENARIOS, PI_TRIAL];
 
 /** Every scenario of the virtual devices. */
 export const VM_SCENARIOS: readonly Scenario[] = [

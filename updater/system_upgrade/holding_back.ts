@@ -6,6 +6,7 @@
 import { upgradeFailure } from "../../contracts/updater/ledger.ts";
 import type { SimulateEffect } from "./events.ts";
 import type { PackageManager, PackageVersions, SimulatedUpgrade, StepResult } from "./ports.ts";
+import { othersIn, pinsForRetry } from "./lone_retry.ts";
 import type { StepContext } from "./step_context.ts";
 import type { TrialSteps } from "./trial_port.ts";
 import { isAmong, shortList, versionsIn, versionText, without } from "./upgrade_plan.ts";
@@ -32,7 +33,7 @@ export function simulateHoldingBack(
 
 /**
  * The settings may carry the pin that ends a rejection, so they get whatever they depend on. But without a trial, an
- * undone dependency could cut the device off for good.
+ * undone dependency could cut the device off for good. On a Raspberry Pi, any other dependency may cost that trial.
  */
 async function simulateSettings(
   { packages, trial }: HoldingContext,
@@ -40,10 +41,12 @@ async function simulateSettings(
   signal: AbortSignal,
 ): Promise<Simulation> {
   const result = await packages.simulate(signal, scope);
-  if (!result.ok || trial.hasTrial) return result;
-  const undone = versionsIn(result.value.plan).filter(isAmong(trial.versionsToHold));
-  if (undone.length === 0) return result;
-  const error = `without a trial, they would install undone packages: ${shortList(undone.map(versionText))}`;
+  if (!result.ok) return result;
+  const planned = versionsIn(result.value.plan);
+  const undone = planned.filter(isAmong(trial.hasTrial ? await trial.readLoneVersions() : trial.versionsToHold));
+  if (undone.length === 0 || trial.hasTrial && othersIn(planned, undone).length === 0) return result;
+  const risk = trial.hasTrial ? "beside others that could cost a Raspberry Pi its trial" : "without a trial";
+  const error = `${risk}, they would install undone packages: ${shortList(undone.map(versionText))}`;
   return { ok: false, failure: upgradeFailure("SimulationFailed", error) };
 }
 
@@ -64,8 +67,17 @@ async function simulatePatches(
   const planned = versionsIn(unpinned.value.plan);
   await trial.reviewChoice({ planned, installed: installed.value, isPartial: scope.isPartial ?? false });
 
-  // apt must be able to unpack a half-installed version again.
-  const pins = without(trial.versionsToHold, installed.value);
+  const pins = await pinsForRetry({
+    // apt must be able to unpack a half-installed version again.
+    held: without(trial.versionsToHold, installed.value),
+    lone: await trial.readLoneVersions(),
+    planned,
+    installed: installed.value,
+    planWithout: async (pins) => {
+      const result = await simulateWithout(pins);
+      return result.ok ? versionsIn(result.value.plan) : [];
+    },
+  });
   // A skipped source hides its versions from this plan, but may still offer them to the devices that follow a canary.
   const heldBack = pins.filter(isAmong([...planned, ...trial.lackingVersions]));
   if (heldBack.length === 0) return unpinned;

@@ -42,6 +42,8 @@ export interface TrialSteps {
   readonly lackingVersions: readonly PackageVersion[];
   /** The latest obstacle, of this task or an earlier one. It stays until a system is kept again. */
   readonly lastObstacle: Obstacle | undefined;
+  /** The versions that a task with a trial installs only apart from other patches. Empty except on a Raspberry Pi. */
+  readLoneVersions(): Promise<readonly PackageVersion[]>;
   /** Begins a task, and reads whether the trial is turned on. */
   begin(attemptId: string, signal: AbortSignal): Promise<void>;
   /** Whether a system is kept, for a trial that is under way or begins at the next boot. */

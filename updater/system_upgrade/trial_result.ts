@@ -31,8 +31,8 @@ export interface TrialFailure {
 }
 
 export type TrialResult =
-  /** The ledger's status stands. */
-  | { readonly kind: "unchanged" }
+  /** The ledger's status stands. A detail says why the upgrade had no trial. */
+  | { readonly kind: "unchanged"; readonly detail?: string }
   /** The upgrade has no result until the guard has a verdict. */
   | { readonly kind: "waiting"; readonly detail: string }
   | FailedResult;
@@ -50,8 +50,9 @@ export function hasDoneAllSteps(run: LedgerRun): boolean {
 
 /** Combines the results of both trials. The packages' reason wins, but rejected settings must stop the schedule. */
 export function combineResults(settings: TrialResult, packages: TrialResult): TrialResult {
+  if (settings.kind === "unchanged") return packages;
   if (settings.kind === "waiting" || packages.kind === "unchanged") return settings;
-  if (packages.kind === "waiting" || settings.kind === "unchanged") return packages;
+  if (packages.kind === "waiting") return packages;
   const [first, second] = settings.reason === "SettingsRejected" ? [settings, packages] : [packages, settings];
   return { ...packages, ...failedResult(first.reason, `${first.error}; ${second.error}`) };
 }
@@ -69,7 +70,7 @@ export function withTrialResult(status: SystemUpgradeStatus, result: TrialResult
   const earlier = status.transitions.slice(0, -1);
   switch (result.kind) {
     case "unchanged":
-      return status;
+      return result.detail === undefined ? status : { ...status, detail: result.detail };
     case "waiting":
       return defined({
         ...status,

@@ -58,6 +58,11 @@ export function versionText({ name, version }: PackageVersion): string {
   return `${name}=${version}`;
 }
 
+/** Whether a package is one of the fleet's own, which are never rejected or held back. */
+export function isOwn({ name }: PackageVersion): boolean {
+  return name.startsWith("harmony-fleet-");
+}
+
 /** Returns a function that says whether a version is one of these. */
 export function isAmong(versions: readonly PackageVersion[]): (version: PackageVersion) => boolean {
   const texts = new Set(versions.map(versionText));

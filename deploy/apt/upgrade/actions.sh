@@ -42,6 +42,9 @@ inspect_packages() {
     fire Upgraded
   elif cmp -s -- "$work/packages" "$root$KEPT/packages"; then
     fire Dropped
+  elif has_boot_partition_changed; then
+    set_partition_obstacle
+    fire Dropped
   elif grep -qv '^installed ' "$work/packages"; then
     cause='the device went down before dpkg had finished'
     fire LeftUnfinished

@@ -58,6 +58,8 @@ here=${0%/*}
 . "$here/single_files.sh"
 # shellcheck source=own_edits.sh
 . "$here/own_edits.sh"
+# shellcheck source=raspberry_pi.sh
+. "$here/raspberry_pi.sh"
 # shellcheck source=obstacles.sh
 . "$here/obstacles.sh"
 
@@ -120,6 +122,11 @@ extend_trial() {
   task=$1 boots=0
   fire TaskKeeps
   [ "$state" = system-upgrading ] || { warn "cannot begin an upgrade in the state $state" && exit 1; }
+  # The task must know of that before it plans its next run of dpkg.
+  if has_boot_partition_changed; then
+    set_partition_obstacle
+    drop
+  fi
 }
 
 # The task has run dpkg for the last time.

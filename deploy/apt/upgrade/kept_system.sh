@@ -50,6 +50,7 @@ keep_system() {
   done
   link_tree "$DPKG_DATABASE" "$KEPT_DATABASE/dpkg"
   keep_single_files
+  keep_boot_partition_listing
   list_packages >"$root$KEPT/packages"
   ! has_dpkg_run || { echo 'another program ran dpkg meanwhile' >&2 && return 1; }
   sync --file-system -- "$root$KEPT" "$KEPT_DATABASE"

@@ -13,8 +13,8 @@ set_obstacle() {
 }
 
 find_obstacle() {
-  if is_raspberry_pi; then
-    set_obstacle RaspberryPi 'a Raspberry Pi would boot its new kernel without the modules for it'
+  if is_raspberry_pi && ! has_boot_partition; then
+    set_obstacle RaspberryPi 'the boot partition of this Raspberry Pi is /boot, which a rollback would have to rewrite'
   elif boots_copy_of_kernel; then
     set_obstacle KernelOutsideBoot 'the boot loader has its own copy of the kernel, which a rollback would leave in place'
   elif ask_settings are_new_settings_in_place; then
@@ -36,6 +36,8 @@ find_rollback_obstacle() {
     set_obstacle ReleaseChange "the device has moved to another release, and $cause"
   elif ! can_exchange_in "$root$KEPT" || is_mounted_on "/usr|/usr/local|$LIBRARY"; then
     set_obstacle UsrNotSwappable "/usr can no longer be swapped, and $cause"
+  elif has_boot_partition_changed; then
+    set_obstacle GuardFailed "$partition_change, and $cause"
   fi
 }
 
@@ -47,7 +49,7 @@ boots_copy_of_kernel() {
     [ ! -e "$copy" ] || return 0
   done
   [ ! -e "$root$GRUB_MENU" ] || return 1
-  [ -x "$root/usr/sbin/flash-kernel" ] || is_mounted_on /boot/firmware
+  [ -x "$root/usr/sbin/flash-kernel" ] || { is_mounted_on /boot/firmware && ! is_raspberry_pi; }
 }
 
 # is_mounted_on PATTERN [TYPE]

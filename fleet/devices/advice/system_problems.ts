@@ -30,6 +30,7 @@ const OBSTACLE_STEPS: Readonly<Record<TrialObstacleReason, string>> = {
   KernelRemoved: "free up space in /boot, so that no kernel has to go during an upgrade",
   ConnectsLate:
     "wait for the next upgrade, which has a trial again; if the device never connects within an hour of a boot, turn the trial off",
+  BootPartitionChanged: "wait for an upgrade that leaves the boot partition unchanged, which has a trial again",
   GuardFailed: "correct that cause; the next upgrade tries again",
 };
 

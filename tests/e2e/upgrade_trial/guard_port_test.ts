@@ -65,7 +65,19 @@ test("the real guard and its fake keep, finish, undo and drop alike", async (dev
   await assertBoth((guard) => guard.drop(signal), "d accepted");
 
   space.remove("device/boot/grub/grub.cfg");
-  space.write({ "device/boot/firmware/config.txt": "" });
+  space.write({ "device/boot/config.txt": "" });
   fake.obstacle = "RaspberryPi";
   await assertBoth(keep("e"), "e accepted RaspberryPi");
+
+  space.remove("device/fails");
+  space.write({ "device/boot/firmware/config.txt": "" });
+  [fake.obstacle, fake.bootPackages] = [undefined, ["network"]];
+  for (const [task, step] of [["f", finish], ["g", keep("g")]] as const) {
+    await space.dpkg("--install", "old.deb");
+    await assertBoth(keep(task), `${task} installed`);
+    await space.dpkg("--install", "new.deb");
+    space.remove("device/boot/grub/grub.cfg");
+    space.write({ "device/boot/firmware/kernel8.img": task });
+    await assertBoth(step, `${task} accepted BootPartitionChanged`);
+  }
 });

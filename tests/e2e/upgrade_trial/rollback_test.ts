@@ -153,7 +153,7 @@ test("a device that cannot have a trial says why, and keeps nothing", async (dev
     assertEquals([device.record.verdict, device.leftovers], ["accepted", []]);
   };
   const obstacles = [
-    ["boot/firmware/config.txt", "", /^RaspberryPi/],
+    ["boot/config.txt", "", /^RaspberryPi/],
     ["boot/efi/loader/entries/debian.conf", "", /^KernelOutsideBoot/],
     ["proc/self/mounts", "overlay / overlay rw 0 0", /^UsrNotSwappable: .* overlay/],
     ["proc/self/mounts", "/dev/sda2 /usr ext4 rw 0 0", /^UsrNotSwappable: .* in \/usr/],

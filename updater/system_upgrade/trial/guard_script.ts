@@ -24,6 +24,7 @@ import keptSystem from "../../../deploy/apt/upgrade/kept_system.sh" with { type:
 import longTrial from "../../../deploy/apt/upgrade/long_trial.sh" with { type: "text" };
 import obstacles from "../../../deploy/apt/upgrade/obstacles.sh" with { type: "text" };
 import ownEdits from "../../../deploy/apt/upgrade/own_edits.sh" with { type: "text" };
+import raspberryPi from "../../../deploy/apt/upgrade/raspberry_pi.sh" with { type: "text" };
 import settingsLayer from "../../../deploy/apt/upgrade/settings_layer.sh" with { type: "text" };
 import singleFiles from "../../../deploy/apt/upgrade/single_files.sh" with { type: "text" };
 import constants from "../../../deploy/installer/constants.sh" with { type: "text" };
@@ -53,6 +54,7 @@ const PARTS: Readonly<Record<string, string>> = {
   "kept_system.sh": keptSystem,
   "single_files.sh": singleFiles,
   "own_edits.sh": ownEdits,
+  "raspberry_pi.sh": raspberryPi,
   "obstacles.sh": obstacles,
 };
 

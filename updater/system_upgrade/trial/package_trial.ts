@@ -127,6 +127,12 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
     return isKept(this.#record);
   }
 
+  async readLoneVersions(): Promise<readonly PackageVersion[]> {
+    if (!this.hasTrial || !await this.#options.guard.isRaspberryPi()) return [];
+    return versionsToHold(this.#store.history.versions, { hasTrial: false }).filter(({ isInstalled }) => !isInstalled)
+      .map(({ name, version }) => ({ name, version }));
+  }
+
   async begin(attemptId: string, signal: AbortSignal): Promise<void> {
     await this.refresh();
     const isOn = this.#setting !== "off";

@@ -57,7 +57,7 @@ export class ScriptGuard implements UpgradeGuard {
       const mark = await this.#readText(MARK);
       if (mark === undefined) return "off";
       if (mark.trim() !== "default") return "requested";
-      return await this.#isRaspberryPi() ? "off" : "default";
+      return await this.isRaspberryPi() ? "off" : "default";
     } catch (error) {
       if (!isFleetError(error)) throw error;
       // A disk error must neither turn the trial on, nor make a device that has used it forget its rejections.
@@ -100,7 +100,7 @@ export class ScriptGuard implements UpgradeGuard {
   }
 
   /** Agrees with the guard's `is_raspberry_pi`. */
-  async #isRaspberryPi(): Promise<boolean> {
+  async isRaspberryPi(): Promise<boolean> {
     const has = async (path: string) => await this.#options.fs.stat(`${this.#root}/boot/${path}`) !== null;
     return (await has("firmware/config.txt") || await has("config.txt")) && !await has("grub/grub.cfg");
   }

@@ -92,7 +92,12 @@ export function withVerdict(history: TrialHistory, record: UpgradeRecord | null)
   if (hasPassedCheck) return withTaskChange(history, { awaitsCheck: false });
   if (record === null || isKept(record) || record.task === history.judgedTask) return history;
   const { brought, cause, isSuspect, obstacle, task: judgedTask } = record;
-  if (record.verdict === "accepted") return obstacle === undefined ? history : { ...history, judgedTask, obstacle };
+  if (record.verdict === "accepted") {
+    if (obstacle === undefined) return history;
+    // Any other obstacle that the task has not met itself has stopped a rollback.
+    const hasLostTrial = obstacle.reason === "BootPartitionChanged" && history.task?.attemptId === judgedTask;
+    return withTaskChange({ ...history, judgedTask, obstacle }, hasLostTrial ? { trial: "obstructed" } : {});
+  }
   const task: TrialTask = { ...history.task ?? newTask(judgedTask, "on"), outcome: "undone" };
   const versions = afterRollback(history.versions, { brought, isSuspect, substitutes: task.substitutes });
   const hasRejected = isSuspect && versions.filter(isRejected).some(isAmong(brought));
@@ -163,14 +168,21 @@ function hasFailedIntoTrial({ finding, phase, summary }: LedgerRun, { task }: Tr
   return finding?.reason === "Interrupted" && task?.outcome !== "overdue";
 }
 
-function judgeHoldingBack({ obstacle, rejectionCause = UNKNOWN_CAUSE }: TrialHistory, task: TrialTask): TrialResult {
-  if (task.heldBack.length === 0) return { kind: "unchanged" };
-  if (task.trial === "obstructed" && obstacle !== undefined) {
-    const problem = `undone packages are held back without a trial (${obstacle.reason}: ${obstacle.detail})`;
-    return failedResult("PackagesHeldBack", naming(problem, task.heldBack));
+function judgeHoldingBack(history: TrialHistory, { heldBack, trial }: TrialTask): TrialResult {
+  const { obstacle, rejectionCause = UNKNOWN_CAUSE, versions } = history;
+  if (trial === "obstructed" && obstacle !== undefined) {
+    const why = `${obstacle.reason}: ${obstacle.detail}`;
+    if (heldBack.length === 0) return { kind: "unchanged", detail: `the upgrade had no trial (${why})` };
+    return failedResult("PackagesHeldBack", naming(`undone packages are held back without a trial (${why})`, heldBack));
+  }
+  if (heldBack.length === 0) return { kind: "unchanged" };
+  const rejected = heldBack.filter(isAmong(versions.filter(isRejected)));
+  if (rejected.length === 0) {
+    const problem = "a Raspberry Pi retries undone packages apart from other patches, so these wait for the next task";
+    return failedResult("PackagesHeldBack", naming(problem, heldBack));
   }
   const problem = `rejected packages are held back, because ${rejectionCause}`;
-  return failedResult("PackagesRejected", naming(problem, task.heldBack));
+  return failedResult("PackagesRejected", naming(problem, rejected));
 }
 
 function judgeRollback(

@@ -5,7 +5,7 @@
  */
 import { compareDebianVersions } from "../../../lib/debian_version.ts";
 import type { AptChoice } from "../trial_port.ts";
-import { isAmong, type PackageVersion, versionText } from "../upgrade_plan.ts";
+import { isAmong, isOwn, type PackageVersion, versionText } from "../upgrade_plan.ts";
 
 /** Maximum number of remembered versions. A full desktop has half as many packages. The oldest are forgotten first. */
 export const UNDONE_VERSIONS_MAX = 4_096;
@@ -38,19 +38,14 @@ export interface Rollback {
   readonly isSuspect: boolean;
 }
 
-/**
- * Whether a package is one of the fleet's own, which are never rejected or held back. They are remembered all the same,
- * because the fix for a bad updater must free the patches that were rejected beside it.
- */
-function isOwn({ name }: PackageVersion): boolean {
-  return name.startsWith("harmony-fleet-");
-}
-
 export function isRejected({ standing }: UndoneVersion): boolean {
   return standing === "rejected";
 }
 
-/** Adds the versions of an upgrade that the guard has undone. */
+/**
+ * Adds the versions of an upgrade that the guard has undone. That includes the fleet's own packages, because the fix for
+ * a bad updater must free the patches that were rejected beside it.
+ */
 export function afterRollback(versions: Versions, { brought, substitutes, isSuspect }: Rollback): Versions {
   const standings = new Map(versions.map((one) => [versionText(one), one.standing]));
   const standingOf = (one: PackageVersion): Standing => {

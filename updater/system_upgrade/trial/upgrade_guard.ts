@@ -56,6 +56,13 @@ export type TrialSetting = "off" | "default" | "requested";
 /** The guard of system upgrades. A call rejects only if its signal aborts, and can be repeated. */
 export interface UpgradeGuard {
   readSetting(): Promise<TrialSetting>;
+  /**
+   * Whether the device is a Raspberry Pi. If dpkg changes its boot partition, the next {@link keep}, {@link finish} or
+   * boot forgets the kept system, with the obstacle `BootPartitionChanged`.
+   *
+   * @throws {FleetError} `E_FS_*` if `/boot` cannot be read
+   */
+  isRaspberryPi(): Promise<boolean>;
   /** Reads the guard's record. Null if the guard has never run. */
   read(): Promise<UpgradeRecord | null>;
   /** Undefined until the agent has become ready in this boot, and if systemd cannot tell. */
