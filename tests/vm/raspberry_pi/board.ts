@@ -28,9 +28,13 @@ export class RaspberryPi extends VmDevice {
     if (this.reachesTimeServer) await this.setClock();
   }
 
-  /** Stands in for NTP, which needs a fixed port. */
+  /**
+   * Stands in for NTP, which needs a fixed port. It shifts the clock, because an absolute time would be seconds old by
+   * the time that a starved machine sets it, and apt refuses a signature from the future.
+   */
   async setClock(): Promise<void> {
-    await this.sh(`date --set=@${Math.ceil(Date.now() / 1_000)}`);
+    const ownSeconds = Number(await this.sh("date +%s"));
+    await this.sh(`date --set='${Math.ceil(Date.now() / 1_000) - ownSeconds} seconds'`);
   }
 
   protected override async load(): Promise<VmBoot> {
