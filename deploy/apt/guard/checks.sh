@@ -1,5 +1,5 @@
-# The checks of a trial: the agent becomes ready, NATS answers, and apt could fetch a correction. Each sets $cause if it
-# fails.
+# The checks of a trial: the agent becomes ready, NATS answers, containers start, and apt could fetch a correction. Each
+# sets $cause if it fails.
 
 # How long either set of files has to pass both checks, in seconds. The time counts from the start of the guard's service,
 # which is among the first units of a boot. The lab lowers it.
@@ -8,16 +8,44 @@ TRIAL_SECONDS=${TRIAL_SECONDS:-600}
 APT_POLL_SECONDS=10
 SELF_TEST_UNIT=fleet-trial-self-test.service
 
+# agent_field NAME: prints a field of the agent's status; see agent/lifecycle/guard_status.ts. Prints nothing if no agent
+# runs, or one of 0.5.0.
+agent_field() {
+  sed -n "s/^$1=//p" "$root/proc/$(property "$AGENT" MainPID)/root/tmp/fleet-agent.status" 2>/dev/null | first_line
+}
+
+# The agent's countdown is left out, because people read this text much later, as the cause of a rollback.
+agent_text() { property "$AGENT" StatusText | sed 's/, trying for [0-9]* s more$//' | first_line; }
+
+# An agent that waits to join the fleet is active, but not ready. The text of 0.5.0 then begins with its step in brackets.
+is_agent_ready() {
+  [ "$(property "$AGENT" ActiveState)" = active ] || return 1
+  case $(agent_field is_ready)/$(agent_text) in no/* | '/['*) return 1 ;; esac
+}
+
+# An agent that is not ready may still have reached NATS. The text of 0.5.0 names Podman both before and after that.
+has_reached_nats() {
+  case $(agent_field has_reached_nats)/$(agent_text) in
+    yes/*) ;;
+    no/* | '/[podman] connecting to Podman' | '/[podman] Podman is not enabled') return 1 ;;
+    '/[podman]'* | '/[buckets]'* | '/[device-info]'* | '/[updater]'* | '/[version]'* | '/[snapshot]'* | '/[status]'*) ;;
+    *) is_agent_ready ;;
+  esac
+}
+
 run_agent_check() {
   let_boot_continue
   # The next boot would find no guard to remount the file system, so the checks would prove nothing about that boot.
   [ "$is_read_only" = no ] || { cause='the root file system stayed read-only' && return 1; }
   if ! retry_until "$((started + TRIAL_SECONDS))" "$POLL_SECONDS" has_boot_ended; then
-    status=$(agent_status)
+    status=$(agent_text)
     cause="the agent did not become ready${status:+: $status}"
     return 1
   fi
   ! is_in_emergency_mode || { cause='the boot ended in emergency mode' && return 1; }
+  # Only the guard of a system upgrade has $checks. The settings of the same task must pass this check too, because their
+  # packages could not be undone once they had passed.
+  case " ${checks:-} " in *' containers '*) run_container_check ;; esac
 }
 
 has_boot_ended() { is_agent_ready || is_in_emergency_mode; }
@@ -67,6 +95,18 @@ EOF
   rm -f -- "$self_test_unit"
   cat "$work/self-test"
 }
+
+has_started_containers() { [ "$(agent_field containers)" = started ]; }
+
+# Fails only if the agent still says at the end of the trial that no container starts. The agent keeps trying meanwhile.
+run_container_check() {
+  ! retry_until "$((started + TRIAL_SECONDS))" "$POLL_SECONDS" is_container_check_over || return 0
+  [ "$(agent_field containers)" = failed ] || return 0
+  cause="no container could start: $(agent_field container_error)"
+  return 1
+}
+
+is_container_check_over() { case $(agent_field containers) in pending | failed) return 1 ;; esac; }
 
 run_apt_check() {
   let_boot_continue

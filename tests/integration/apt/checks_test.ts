@@ -1,6 +1,9 @@
 import { assertEquals, assertMatch, assertNotMatch } from "@std/assert";
+import { GuardStatusFile } from "../../../agent/lifecycle/guard_status.ts";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
-import { test, type Workspace } from "./workspace.ts";
+import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import { NEVER, test, type Workspace } from "./workspace.ts";
 
 const PARTS = ["installer/constants", "installer/json", "apt/guard/runtime", "apt/guard/checks", "apt/guard/system"];
 const AGENT_UNIT = "device/etc/systemd/system/fleet-agent.service";
@@ -33,4 +36,25 @@ test("the self-test gets the agent's user and a site's proxy, but not the agent'
   assertMatch(unit, /^ExecStart=$.*^ExecStart=\S+ --self-test .*^TimeoutStartSec=60$/ms);
   assertNotMatch(unit, /^(?:OnFailure|Wants|WantedBy)=/m);
   assertEquals([...Deno.readDirSync(`${space.folder}/device/run/systemd/system`)], []);
+});
+
+test("the guard believes the agent's status, whatever its text says", async (space) => {
+  const status = new GuardStatusFile(osFileSystem, `${space.folder}/device/proc/7/root`, silentLogger);
+  const answers = async () => [await check(space, "has_reached_nats"), await check(space, "is_agent_ready")];
+  space.write({ "device/proc/7/root/tmp/.keep": "" });
+  await status.update({ isReady: false });
+  assertEquals(await answers(), ["", ""]);
+  await status.update({ hasReachedNats: true });
+  assertEquals(await answers(), ["passed", ""]);
+  await status.update({ isReady: true, containers: { kind: "failed", error: "crun:\nis_ready=no" } });
+  assertEquals(await answers(), ["passed", "passed"]);
+  assertEquals(await check(space, "started=-600 run_container_check"), "no container could start: crun: is_ready=no");
+});
+
+test("without a status, the guard tells from the agent's text whether it has reached NATS", async (space) => {
+  const texts = { "[podman] connecting to Podman": "", "[network] no route": "", "[podman] Cannot reach it": "passed" };
+  for (const [agentStatus, expected] of Object.entries(texts)) {
+    space.powerOn({ agentReadyS: NEVER, agentStatus });
+    assertEquals(await check(space, "has_reached_nats"), expected, agentStatus);
+  }
 });

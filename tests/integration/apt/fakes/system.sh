@@ -39,6 +39,7 @@ case ${0##*/} in
       cat*) cat "$device/etc/systemd/system/$2" "$device/etc/systemd/system/$2.d"/* 2>/dev/null ;;
       restart*) note "$@" ;;
       *ActiveState*fleet-agent*) [ "$uptime" -lt "$agentReadyS" ] || echo active ;;
+      *MainPID*) echo 7 ;;
       *StatusText*) if [ "$uptime" -lt "$agentReadyS" ]; then echo "$agentStatus"; else echo 'agent 1.0.0 is ready'; fi ;;
       *emergency.target) [ "$isEmergency" = false ] || echo active ;;
       *fleet-updater-takeover*) [ "$uptime" -ge "$takeoverEndS" ] || echo deactivating ;;
