@@ -1,4 +1,4 @@
-# What the guard asks of systemd, the agent, the updater and apt.
+# What the guard asks of systemd, the updater and apt.
 
 AGENT=fleet-agent.service
 SETTINGS_SERVICE=fleet-settings-trial.service
@@ -143,25 +143,6 @@ is_updater_idle() {
 await_idle() {
   await "$UPDATER_SECONDS" is_updater_idle
   await "$DPKG_SECONDS" is_dpkg_idle
-}
-
-# Until the agent is ready, its status begins with its step in brackets; see contracts/devices/readiness.ts.
-# Its countdown is left out, because people read the status much later, as the cause of a rollback.
-agent_status() { property "$AGENT" StatusText | sed 's/, trying for [0-9]* s more$//' | first_line; }
-
-# An agent that waits to join the fleet is active, but not ready.
-is_agent_ready() {
-  [ "$(property "$AGENT" ActiveState)" = active ] || return 1
-  case $(agent_status) in '['*) return 1 ;; esac
-}
-
-# An agent that is not ready may still have reached NATS. It tries Podman once before that, and waits for Podman after it.
-has_reached_nats() {
-  case $(agent_status) in
-    '[podman] connecting to Podman' | '[podman] Podman is not enabled') return 1 ;;
-    '[podman]'* | '[buckets]'* | '[device-info]'* | '[updater]'* | '[version]'* | '[snapshot]'* | '[status]'*) ;;
-    *) is_agent_ready ;;
-  esac
 }
 
 # reaches_repository UPTIME: whether apt gets the signed index of the fleet's repository by then. It takes none of apt's

@@ -7,6 +7,7 @@ RECHECK_SECONDS=$((TRIAL_SECONDS < 60 ? TRIAL_SECONDS : 60))
 # Prints the checks that the running system passes. The others say nothing about the new packages.
 passing_checks() {
   ! retry_until "$(recheck_end)" "$POLL_SECONDS" is_agent_ready || printf 'agent '
+  ! has_started_containers || printf 'containers '
   check_end=$(recheck_end)
   ! run_nats_check >&2 || printf 'nats '
   check_end=$(recheck_end)

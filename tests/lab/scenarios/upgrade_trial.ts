@@ -14,6 +14,7 @@ import { runParts } from "../parts.ts";
 import type { Scenario } from "../scenario.ts";
 import { guardLogs, UPGRADE_GUARD } from "../trials/guard.ts";
 import { heldRollback } from "../trials/held_rollback.ts";
+import { deadContainers } from "../trials/dead_containers.ts";
 import { lateCut } from "../trials/late_cut.ts";
 import { lateLink } from "../trials/late_link.ts";
 import { outage } from "../trials/outage.ts";
@@ -188,6 +189,7 @@ const PARTS = {
   "late-cut": lateCut,
   "late-link": lateLink,
   hold: heldRollback,
+  "dead-containers": deadContainers,
   "bad-settings": badSettings,
   "good-settings": goodSettings,
   updater: newUpdater,
