@@ -13,6 +13,8 @@ SCRIPT_RECORDS='/var/lib/apt/extended_states /var/cache/debconf /var/lib/ucf /va
 # These paths stay, with everything below them. A new account may own files in /var, so its number must stay taken.
 STAYING='/etc/(passwd|group|g?shadow|sub[ug]id)-?|/etc/\.git'
 STAYING="$STAYING|$CONFIG|$GUARD|$UPGRADE_GUARD|/etc/dpkg/dpkg\\.cfg\\.d/harmony-[^/]*|/etc/systemd/(.*/)?(fleet-|\\.?harmony-)[^/]*"
+# Only install.sh gives and takes apt's logins.
+STAYING="$STAYING|/etc/apt/auth\\.conf\\.d/harmony-[^/]*"
 # A Raspberry Pi's boot fallback has lines in this file, which must match its boot partition.
 STAYING="$STAYING|/etc/default/raspi-firmware-custom"
 # GRUB's modules must match the loader in the boot sector.
