@@ -46,12 +46,11 @@ check_new() {
   fi
 }
 
-run_both_rounds() { unlocked run_agent_check && unlocked run_apt_check && unlocked run_settled_checks; }
+run_both_rounds() { unlocked run_agent_check && unlocked run_first_apt_checks && unlocked run_settled_checks; }
 
 run_settled_checks() {
   await_settled_boot
-  run_nats_check && run_task_check || return 1
-  ! has_copy good "$APT_SOURCE" || run_repository_check
+  run_nats_check && run_apt_checks
 }
 
 # The task has left the rebuild to this boot, so the new files are not in effect yet.
@@ -124,7 +123,7 @@ has_rebuilt_late() {
 }
 
 check_apt() {
-  if ! unlocked keeping_cause run_apt_check; then
+  if ! unlocked keeping_cause run_first_apt_checks; then
     fire Failed
     return 0
   fi

@@ -1,12 +1,26 @@
 # The checks of a trial: the agent becomes ready, NATS answers, containers start, and apt could fetch a correction. Each
 # sets $cause if it fails.
 
-# How long either set of files has to pass both checks, in seconds. The time counts from the start of the guard's service,
+# How long either set of files has for the first round, in seconds. The time counts from the start of the guard's service,
 # which is among the first units of a boot. The lab lowers it.
 TRIAL_SECONDS=${TRIAL_SECONDS:-600}
+# How long a check may take on a device that has been up for a while, in seconds.
+RECHECK_SECONDS=$((TRIAL_SECONDS < 60 ? TRIAL_SECONDS : 60))
 # Each try of apt costs metered data.
 APT_POLL_SECONDS=10
 SELF_TEST_UNIT=fleet-trial-self-test.service
+
+recheck_end() { echo "$(($(uptime_seconds) + RECHECK_SECONDS))"; }
+
+# Prints the uptime until which the first check of apt may try. An earlier check may have used up the trial's time without
+# failing it, as when the agent has no verdict on its containers.
+first_round_end() {
+  trial_end=$((started + TRIAL_SECONDS)) least_end=$(recheck_end)
+  echo "$((trial_end > least_end ? trial_end : least_end))"
+}
+
+# Whether the system passed this check before its upgrade. Only the guard of a system upgrade has $checks.
+does_check_count() { case " ${checks:-} " in *" $1 "*) ;; *) return 1 ;; esac; }
 
 # agent_field NAME: prints a field of the agent's status; see agent/lifecycle/guard_status.ts. Prints nothing if no agent
 # runs, or one of 0.5.0.
@@ -43,9 +57,8 @@ run_agent_check() {
     return 1
   fi
   ! is_in_emergency_mode || { cause='the boot ended in emergency mode' && return 1; }
-  # Only the guard of a system upgrade has $checks. The settings of the same task must pass this check too, because their
-  # packages could not be undone once they had passed.
-  case " ${checks:-} " in *' containers '*) run_container_check ;; esac
+  # The settings of the same task must pass this check too, because its packages cannot be undone once they have passed.
+  ! does_check_count containers || run_container_check
 }
 
 has_boot_ended() { is_agent_ready || is_in_emergency_mode; }
@@ -108,9 +121,13 @@ run_container_check() {
 
 is_container_check_over() { case $(agent_field containers) in pending | failed) return 1 ;; esac; }
 
-run_apt_check() {
+run_first_apt_checks() {
   let_boot_continue
-  check_end=$((started + TRIAL_SECONDS))
+  check_end=$(first_round_end)
+  run_apt_checks
+}
+
+run_apt_checks() {
   run_task_check || return 1
   ! has_copy good "$APT_SOURCE" || run_repository_check
 }

@@ -1,9 +1,6 @@
 # The system's actions of the table in states.sh. The service keeps the layer's lock except while it waits for a hold,
 # because only a task would want the lock, and tasks wait for the verdict.
 
-# How long a check may take on a device that has been up for a while, in seconds.
-RECHECK_SECONDS=$((TRIAL_SECONDS < 60 ? TRIAL_SECONDS : 60))
-
 # Prints the checks that the running system passes. The others say nothing about the new packages.
 passing_checks() {
   ! retry_until "$(recheck_end)" "$POLL_SECONDS" is_agent_ready || printf 'agent '
@@ -17,15 +14,10 @@ passing_checks() {
   ! run_repository_check >&2 || printf 'repository '
 }
 
-recheck_end() { echo "$(($(uptime_seconds) + RECHECK_SECONDS))"; }
-does_check_count() { case " $checks " in *" $1 "*) ;; *) return 1 ;; esac; }
-
 run_counted_checks() {
   let_boot_continue
   ! does_check_count agent || run_agent_check || return 1
-  check_end=$((started + TRIAL_SECONDS))
-  # The settings may have used up the trial's time on a check that does not count here.
-  [ "$check_end" -ge "$(recheck_end)" ] || check_end=$(recheck_end)
+  check_end=$(first_round_end)
   run_counted_apt_checks || return 1
   await_settled_boot
   ! does_check_count nats || run_nats_check || return 1

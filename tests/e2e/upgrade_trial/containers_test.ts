@@ -26,6 +26,16 @@ for (const [before, after] of [["failed", "failed"], ["started", "unknown"], ["s
   });
 }
 
+test(
+  "the wait for a verdict on the containers leaves the settings time for the check of apt",
+  async (device, space) => {
+    tell(device, "started");
+    await device.upgrade([await device.publishSettings(), "new.deb"]);
+    const boots = await device.settle(() => ({ ...tell(device, "pending"), repositoryS: 630, stepS: 30 }));
+    assertEquals([boots, space.state], [["new/new"], "accepted"]);
+  },
+);
+
 const CULPRITS = [
   ["packages", /^new\//, ["new/new", "new/own", "old/own"], "undecided"],
   ["settings", /\/new$/, ["new/new", "new/own"], "rejected"],
