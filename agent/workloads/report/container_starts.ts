@@ -76,8 +76,11 @@ export class ContainerStarts {
   /** Whether the folders and the hardware that a container uses are there. False if the agent cannot tell. */
   async #lacksNothing(container: EngineContainer, slot: SlotPlan, error: string, options: ApplyOptions) {
     const { devices = [], volumes = [] } = slot.wanted ?? {};
+    const binds = volumes.filter(({ type }) => type === "bind");
+    // Such a path comes and goes with hardware, and the agent cannot look into `/dev`.
+    if (binds.some(({ source }) => `${source}/`.startsWith("/dev/"))) return false;
     options.onProgress();
-    if (!await options.engine.canBind(volumes.filter(({ type }) => type === "bind"))) return false;
+    if (!await options.engine.canBind(binds)) return false;
     if (devices.length === 0) return true;
     // The test of the hardware writes to the disk, so only another error repeats it.
     const last = this.#hardwareTests.get(slot.key);

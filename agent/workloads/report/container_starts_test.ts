@@ -7,6 +7,7 @@ import type { StartsVerdict } from "./container_starts.ts";
 const SERVER = app("api", "1");
 const READER = app("reader", "2", 0, { devices: [{ source: "/dev/ttyUSB0" }] });
 const ARCHIVE = app("archive", "3", 0, { volumes: [{ type: "bind", source: "/mnt/disk", target: "/disk" }] });
+const PLAYER = app("player", "5", 0, { volumes: [{ type: "bind", source: "/dev/snd", target: "/dev/snd" }] });
 
 function breakRuntime({ engine }: WorkloadWorld): void {
   for (const { name } of engine.all) engine.broken.set(name, "crun: broken");
@@ -68,6 +69,11 @@ test("a container has started even if no list shows it running", [SERVER, READER
 test("missing hardware and a missing disk are no failure of the starts", [READER, ARCHIVE], async (world) => {
   world.engine.unplug("/dev/ttyUSB0");
   world.engine.missingSources.add("/mnt/disk");
+  breakRuntime(world);
+  assertEquals(await verdictAfterBoot(world), { kind: "unknown" });
+});
+
+test("the agent cannot tell why a container that binds a path in /dev is refused", [PLAYER], async (world) => {
   breakRuntime(world);
   assertEquals(await verdictAfterBoot(world), { kind: "unknown" });
 });
