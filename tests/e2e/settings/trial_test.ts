@@ -49,8 +49,8 @@ Deno.test("the table of states is closed, and no boot runs on with mixed files",
 
 Deno.test("the agent still has the two status texts by which the guard knows that it has not tried NATS yet", () => {
   const startup = Deno.readTextFileSync(`${REPOSITORY_ROOT}/agent/lifecycle/run_startup.ts`);
-  const guard = Deno.readTextFileSync(`${REPOSITORY_ROOT}/deploy/apt/guard/system.sh`);
-  const texts = Array.from(guard.matchAll(/'\[podman\] ([^']+)'/g), ([, text]) => `"${text}"`);
+  const guard = Deno.readTextFileSync(`${REPOSITORY_ROOT}/deploy/apt/guard/checks.sh`);
+  const texts = Array.from(guard.matchAll(/'\/\[podman\] ([^']+)'/g), ([, text]) => `"${text}"`);
   assertEquals(texts.filter((text) => startup.includes(text)).length, 2);
 });
 
