@@ -38,6 +38,8 @@ UPGRADE_TRIAL_MARK=$CONFIG/upgrade-trial
 UPGRADE_GUARD=/etc/harmony-fleet-upgrade
 UPGRADE_SERVICE=fleet-upgrade-trial.service
 UPGRADE_DROP_IN=$UNITS/fleet-settings-trial.service.d/harmony-fleet-upgrade.conf
+# Has a folder for each task whose rollback has saved root's files. Only root and --purge delete them.
+SAVED_EDITS=$UPGRADE_GUARD/edits
 # The units of agent, updater and Podman read the proxy from this file. apt's files are derived from it.
 PROXY_FILE=$CONFIG/proxy.env
 PROXY_APT=/etc/apt/apt.conf.d/90harmony-fleet-proxy

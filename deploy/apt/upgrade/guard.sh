@@ -4,7 +4,7 @@
 #
 # The updater carries this script, joined with its parts, and runs "keep TASK [long]", "finish" and "drop". The script copies
 # itself to $UPGRADE_GUARD, which no settings package touches, and systemd runs "guard.sh watch" from there.
-# dpkg runs "guard.sh note" while a system is kept.
+# dpkg runs "guard.sh note pre" and "note post" while a system is kept.
 #
 # shellcheck source-path=SCRIPTDIR disable=SC2034,SC2119,SC2120 # The guard uses only a part of the installer's files.
 
@@ -162,11 +162,11 @@ case ${1:-}:$# in
     watch
     ;;
   keep:2 | keep:3) keep "$2" "${3:-}" ;;
-  note:1) note_around_dpkg ;;
+  note:2) note_around_dpkg "$2" ;;
   finish:1 | drop:1)
     [ -d "$root$UPGRADE_GUARD" ] || exit 0
     lock_and_read
     "$1"
     ;;
-  *) echo 'usage: guard.sh watch | keep TASK [long] | finish | drop | note' >&2 && exit "$EXIT_USAGE" ;;
+  *) echo 'usage: guard.sh watch | keep TASK [long] | finish | drop | note pre|post' >&2 && exit "$EXIT_USAGE" ;;
 esac

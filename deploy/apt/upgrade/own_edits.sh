@@ -6,8 +6,6 @@
 #   changed   the paths that dpkg and its scripts have changed until then
 #   edited    the paths that others have changed until then
 
-# Has a folder for each task whose rollback has saved files. Only root deletes them.
-SAVED_EDITS=$UPGRADE_GUARD/edits
 DPKG_HOOK=/etc/dpkg/dpkg.cfg.d/${UPGRADE_GUARD##*/}
 # Programs build these files from the packages, so they go back whoever has run the program.
 GENERATED_PATTERN='/(boot/)?(vmlinu|initr|System\.map).*|/boot/(grub/grub\.cfg|uInitrd.*|dtb.*)|/etc/udev/hwdb\.bin'
@@ -27,7 +25,7 @@ put_dpkg_hook() {
   {
     echo "# Written by $UPGRADE_GUARD/guard.sh, which deletes this file when the upgrade trial ends."
     for moment in pre post; do
-      echo "$moment-invoke=sh \"\$DPKG_ROOT$UPGRADE_GUARD/guard.sh\" note </dev/null >/dev/null 2>&1 || true"
+      echo "$moment-invoke=sh \"\$DPKG_ROOT$UPGRADE_GUARD/guard.sh\" note $moment </dev/null >/dev/null 2>&1 || true"
     done
   } >"$work/hook"
   mkdir -p -- "$root${DPKG_HOOK%/*}"
@@ -40,32 +38,40 @@ lock_notes() {
   flock 8
 }
 
-# Runs before and after each run of dpkg. It skips the many runs of a task, which takes its own notes.
+# note_around_dpkg pre|post: is the hook. It skips the many runs of a task, which takes its own notes.
 note_around_dpkg() {
   read_record
   [ "$(column_of_state FILES)" = new ] || return 0
   lock_notes
-  ! is_old_tree "$root$KEPT/usr" || note_changes
+  is_old_tree "$root$KEPT/usr" || return 0
+  if [ "$1" = post ]; then note_changed_files; else note_missed_run; fi
 }
 
 # What has changed while dpkg did nothing, as during a download or between two tasks, is not the upgrade's work.
-skip_other_edits() { ! is_dpkg_idle || note_changes; }
-
-note_changes() { if has_dpkg_run; then note_changed_files; else note_differences edited; fi; }
-
-note_changed_files() {
-  database_checksum >"$work/checksum"
-  note_differences changed
-  put_copy "$work/checksum" "$root$KEPT/checksum"
+skip_other_edits() {
+  is_dpkg_idle || return 0
+  if [ "$state" = system-upgrading ]; then note_changed_files; else note_missed_run; fi
 }
 
-# note_differences LIST: adds the paths that have changed since the last note to "changed" or "edited".
-note_differences() {
+note_changed_files() { note_changes changed; }
+
+# dpkg skips its second hook if it is interrupted. Anything since may then be the work of either.
+note_missed_run() { note_changes changed edited; }
+
+# note_changes LIST...: adds the paths that have changed since the last note to these lists, or only to "edited" if dpkg's
+# database is as it was.
+note_changes() {
+  database_checksum >"$work/checksum"
+  ! cmp -s -- "$work/checksum" "$root$KEPT/checksum" || set -- edited
   list_single_files >"$work/now"
-  ! cmp -s -- "$work/now" "$root$KEPT/seen" || return 0
-  { lines_in "$root$KEPT/$1" && differences "$root$KEPT/seen" "$work/now"; } | sort -u >"$work/noted"
-  put_copy "$work/noted" "$root$KEPT/$1"
-  put_copy "$work/now" "$root$KEPT/seen"
+  if ! cmp -s -- "$work/now" "$root$KEPT/seen"; then
+    for list; do
+      { lines_in "$root$KEPT/$list" && differences "$root$KEPT/seen" "$work/now"; } | sort -u >"$work/noted"
+      put_copy "$work/noted" "$root$KEPT/$list"
+    done
+    put_copy "$work/now" "$root$KEPT/seen"
+  fi
+  [ "$1" = edited ] || put_copy "$work/checksum" "$root$KEPT/checksum"
 }
 
 # Prints the paths that a rollback takes back, and writes those that others may have changed to $work/edited. It needs the
@@ -92,11 +98,12 @@ is_about_to_be_lost() {
   is_file "$root$KEPT/files$1" || grep -Fqx -- "$1" "$work/added-files"
 }
 
-# A hard link needs no space.
+# A hard link needs no space. Half a copy would leave the disk full for the rest of the rollback.
 save_edit() {
   saved=$root$SAVED_EDITS/$task$1
   mkdir -p -- "${saved%/*}" || return
-  ln -fPT -- "$root$1" "$saved" 2>/dev/null || is_same_file "$root$1" "$saved" || put_copy "$root$1" "$saved" || return
+  ln -fPT -- "$root$1" "$saved" 2>/dev/null || is_same_file "$root$1" "$saved" || put_copy "$root$1" "$saved" ||
+    { rm -f -- "$saved.dpkg-new" && return 1; }
   sync --file-system -- "${saved%/*}" || return
   say "saves the edited $1 as $SAVED_EDITS/$task$1"
 }

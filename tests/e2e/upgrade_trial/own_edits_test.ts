@@ -1,5 +1,5 @@
 /** What a rollback does with the files that root has edited during the trial. */
-import { assert, assertEquals, assertMatch } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertNotEquals } from "@std/assert";
 import { TRIAL_TEXT_MAX_CHARS } from "../../../contracts/devices/upgrade_trial.ts";
 import { badPackages, OFFLINE, test, type TrialDevice, UPGRADE_GUARD } from "../../integration/apt/trial_device.ts";
 
@@ -82,6 +82,21 @@ test("an edited file is saved on a full disk", async (device, space) => {
   assertEquals([space.read("device/etc/network.cfg"), await savedEdits(device)], ["old\n", ["etc/network.cfg:edited"]]);
 });
 
+test("an edit on another file system that does not fit leaves no partial copy", async (device, space) => {
+  await device.upgrade();
+  space.write({
+    "device/etc/network.cfg": "edited",
+    "bin/ln": '#!/bin/sh\ncase $* in */edits/*) exit 1 ;; esac\nexec /bin/ln "$@"\n',
+    "bin/cp": '#!/bin/sh\n/bin/cp "$@" && case $* in */edits/*) exit 1 ;; esac\n',
+  });
+  await device.sh("chmod 755 bin/ln bin/cp");
+  await device.settle(badPackages);
+  assertEquals([space.read("device/etc/network.cfg"), await device.sh(`find ${UPGRADE_GUARD}/edits -type f`)], [
+    "old\n",
+    "",
+  ]);
+});
+
 test("if dpkg has run without the hook, every later change goes back, and is saved", async (device, space) => {
   await device.upgrade();
   space.remove("device/root/.dpkg.cfg");
@@ -89,6 +104,29 @@ test("if dpkg has run without the hook, every later change goes back, and is sav
   await space.dpkg("--install", await space.packPlain("tool", { "etc/tool.conf": "tool" }));
   await device.settle(badPackages);
   assertEquals([device.layers, await savedEdits(device)], ["old/own", ["etc/site.conf:edited", "etc/tool.conf:tool"]]);
+});
+
+for (const next of ["another run", "a task"]) {
+  test(`an edit after an interrupted run of dpkg is saved, although ${next} has followed`, async (device, space) => {
+    await device.upgrade();
+    space.write({ "killer/DEBIAN/postinst": '#!/bin/sh\n[ -e "$DPKG_ROOT/etc/wifi" ] || kill -KILL $PPID\n' });
+    Deno.chmodSync(`${space.folder}/killer/DEBIAN/postinst`, 0o755);
+    assertNotEquals((await space.dpkg("--install", await space.packPlain("killer", {}))).code, 0);
+    space.write({ "device/etc/wifi": "edited" });
+    if (next === "a task") await device.upgrade([]);
+    else assertEquals((await space.dpkg("--configure", "--pending")).code, 0);
+    await device.settle(badPackages);
+    assertEquals([device.layers, await savedEdits(device)], ["old/own", ["etc/wifi:edited"]]);
+  });
+}
+
+test("an edit stays if it was made during a download that has failed", async (device, space) => {
+  await device.upgrade();
+  await device.keep();
+  space.write({ "device/etc/site.conf": "edited" });
+  await device.guard("finish");
+  await device.settle(badPackages);
+  assertEquals(device.layers, "old/edited");
 });
 
 test("root's edits stay after the power has failed between dpkg's end and the task's", async (device, space) => {
