@@ -35,5 +35,12 @@ remove_upgrade_guard() {
   remove "$UPGRADE_DROP_IN"
   [ "$dry" = yes ] || rmdir -- "$root${UPGRADE_DROP_IN%/*}" 2>/dev/null || :
   remove "$UNITS/$UPGRADE_SERVICE"
-  remove "$UPGRADE_GUARD"
+  if [ "$purge" = no ] && [ -d "$root$SAVED_EDITS" ]; then remove_all_but_saved_edits; else remove "$UPGRADE_GUARD"; fi
+}
+
+remove_all_but_saved_edits() {
+  for guard_file in "$root$UPGRADE_GUARD"/*; do
+    [ "$guard_file" = "$root$SAVED_EDITS" ] || remove "${guard_file#"$root"}"
+  done
+  say "Kept: $SAVED_EDITS, where rollbacks have saved your edits (--purge removes it)"
 }

@@ -109,7 +109,14 @@ Deno.test("install.sh remembers the trial of upgrades, and uninstalls its guard 
     await world.write(`${guard}/record`, "state=system-trial\nverdict=pending\n");
     assertEquals((await world.live(["--uninstall"])).code, 4);
     await world.write(`${guard}/record`, "state=system-armed\nverdict=installed\n");
-    const { code, err } = await world.live(["--uninstall"]);
-    assertEquals([code, err], [0, ""]);
-    assertEquals(Object.keys(await world.tree()).filter((path) => /fleet-(kept|upgrade)/.test(path)), []);
+    await world.write(`${guard}/edits/task/etc/hosts`, "printer");
+    const leftAfter = async (...options: string[]) => {
+      const { code, err } = await world.live(options);
+      assertEquals([code, err], [0, ""]);
+      return Object.keys(await world.tree()).filter((path) => /fleet-(kept|upgrade)/.test(path));
+    };
+    const left = await leftAfter("--uninstall");
+    const saved = "/etc/harmony-fleet-upgrade/edits/task/etc/hosts";
+    assertEquals([left.includes(saved), left.filter((path) => !saved.startsWith(path))], [true, []]);
+    assertEquals(await leftAfter("--uninstall", "--purge"), []);
   }));
