@@ -19,6 +19,7 @@ adopt_unrecorded_grants() {
   put_copy "$work/owners" "$root$GRANT_OWNERS"
 }
 
-keep_removed_package() { cp -RT -- "$root$PACKAGE_FOLDER" "$root$REMOVED_PACKAGE"; }
+# The Rust cp of Debian 13 cannot copy a folder to a new name.
+keep_removed_package() { mkdir -p -- "$root$REMOVED_PACKAGE" && cp -R -- "$root$PACKAGE_FOLDER"/* "$root$REMOVED_PACKAGE"; }
 
 end_grants() { [ ! -d "$root$REMOVED_PACKAGE" ] || sh "$root$REMOVED_PACKAGE/configure.sh" end_grants 9<&-; }

@@ -67,7 +67,7 @@ link_tree() {
 }
 
 # link_files FROM TO, and copy_files FROM TO: read relative paths that end with a null byte. Neither uses cp, because Rust's
-# cp drops a file's capabilities, and with --link even those of the original.
+# cp --link strips the capabilities from the original, and fails together with --parents.
 #
 # Folders and setuid files are copied instead of linked. dpkg gives such a file the mode 600 when it replaces it.
 link_files() {
