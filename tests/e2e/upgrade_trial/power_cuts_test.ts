@@ -38,7 +38,7 @@ test("a power cut at any step of keeping or undoing a system ends with the whole
   space.write({ "device/etc/network.cfg": "edited", [cached]: "new" });
   await cutAtEachSync(device, () => device.boot(OFFLINE), async () => {
     await recover();
-    const saved = space.find(`${UPGRADE_GUARD}/edits/${device.task}/etc/network.cfg`);
+    const saved = space.find(`${UPGRADE_GUARD}/edits/${device.record.task}/etc/network.cfg`);
     assertEquals([saved, space.has(cached)], ["edited", false]);
   });
   await cutAtEachSync(device, () => device.boot(), recover);
