@@ -24,11 +24,13 @@ die() {
   exit 1
 }
 
-# Prints a file of the settings folder without comment lines and empty lines, and without what Windows adds: a byte order
-# mark, carriage returns, and the NUL bytes of UTF-16.
+# Prints a file without what Windows adds: a byte order mark, carriage returns, and the NUL bytes of UTF-16.
+plain_text_of() { tr -d '\000\r' <"$1" | sed '1s/^[^ -~]*//'; }
+
+# Prints a file of the settings folder without comment lines and empty lines.
 lines_of() {
   [ -e "$folder/$1" ] || return 0
-  tr -d '\000\r' <"$folder/$1" | sed '1s/^[^ -~]*//' | awk 'NF && $1 !~ /^#/'
+  plain_text_of "$folder/$1" | awk 'NF && $1 !~ /^#/'
 }
 
 words_of() { lines_of "$1" | awk '{ for (i = 1; i <= NF && $i !~ /^#/; i++) print $i }' | tr -d "\"'"; }
