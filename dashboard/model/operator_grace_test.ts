@@ -1,7 +1,9 @@
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { LIVENESS_OVERDUE_MS } from "../../fleet/liveness/liveness.ts";
 import { fleetFindings } from "../../fleet/status/fleet_findings.ts";
 import { FleetView } from "../../fleet/status/fleet_view.ts";
+import { readOverdueWork } from "../../fleet/status/read_view.ts";
+import { ago, MemoryFleet, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { OperatorGrace } from "./operator_grace.ts";
 
@@ -17,4 +19,22 @@ Deno.test("a page calls the operator behind only once a change has waited, or ot
   assertEquals(isBehind(4, 3, 2 * wait), false);
   view.overdue = [{ what: "Its heartbeat is late", sinceMs: wait }];
   assertEquals(isBehind(4, 3, 2 * wait), true);
+});
+
+Deno.test("a reused check does not blame the operator for a change to a release that it has since acted on", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.release("agent");
+  const stored = await fleet.store.get("AgentRelease", "agent");
+  assert(stored);
+  const { metadata: { generation, name, uid }, spec } = stored;
+  await fleet.access.recordChange("AgentRelease", { schema: 1, name, uid, generation, at: ago(60_000), spec });
+  const view = new FleetView();
+  const observe = (observedGeneration: number) =>
+    view.releases.set(name, { ...stored, status: sampleReleaseStatus({ observedGeneration }) });
+  const nowMs = fleet.access.nowMs();
+  observe(generation - 1);
+  await readOverdueWork(view, fleet.access, nowMs);
+  assertEquals(fleetFindings(view, nowMs).map(({ since }) => since), [ago(60_000)]);
+  observe(generation);
+  assertEquals(fleetFindings(view, nowMs), []);
 });

@@ -48,11 +48,18 @@ export function unobservedResources(view: FleetView) {
 }
 
 function* overdueWork(view: FleetView): Iterable<OverdueWork> {
-  yield* view.overdue;
+  const unobserved = unobservedResources(view);
+  // A dashboard reuses `view.overdue` for a while, during which the operator may act on a change.
+  yield* view.overdue.filter(({ change }) =>
+    change === undefined ||
+    unobserved.some(({ metadata, status }) =>
+      metadata.uid === change.uid && (status?.observedGeneration ?? 0) < change.generation
+    )
+  );
   for (const resource of definitionsOf(view).filter(({ status }) => status === undefined)) {
     yield { what: `${subjectOf(resource)} has no status`, sinceMs: Date.parse(resource.metadata.creationTimestamp) };
   }
-  for (const resource of unobservedResources(view)) {
+  for (const resource of unobserved) {
     yield { what: `The change to ${subjectOf(resource)} has not taken effect`, sinceMs: undefined };
   }
   for (const [name, run] of view.runs) {

@@ -36,6 +36,8 @@ export interface OverdueWork {
   readonly what: string;
   /** When the work became due. Undefined if that time is not recorded anywhere. */
   readonly sinceMs: number | undefined;
+  /** Set if the work is a change to a release. It is done once the release's status has reached this generation. */
+  readonly change?: { readonly uid: string; readonly generation: number };
 }
 
 export class DeploymentTally extends Tally {

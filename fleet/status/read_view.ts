@@ -186,13 +186,14 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
       oldest = { what: `device/${name} is silent but still marked Online`, sinceMs };
     }
   }
-  const overdue = oldest === undefined ? [] : [oldest];
+  const overdue: OverdueWork[] = oldest === undefined ? [] : [oldest];
   for (const { metadata: { generation, name, uid }, status } of view.releases.values()) {
     const observed = status?.observedGeneration ?? generation;
     if (observed >= generation) continue;
     for (const change of (await fleet.releaseChanges(name)).found) {
       if (change.uid !== uid || change.generation <= observed) continue;
-      overdue.push({ what: `The change to release/${name} has not taken effect`, sinceMs: Date.parse(change.at) });
+      const what = `The change to release/${name} has not taken effect`;
+      overdue.push({ what, sinceMs: Date.parse(change.at), change: { uid, generation: change.generation } });
     }
   }
   const heartbeat = await fleet.operatorHeartbeatTime();
