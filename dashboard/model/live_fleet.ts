@@ -41,7 +41,7 @@ export interface Read<T> {
   readonly value: T | undefined;
   /** The value's age, not counting the time for which it was meant to be reused. */
   readonly ageMs: number;
-  /** Why the latest read failed. */
+  /** Why the latest read failed, or the `problem` with which its value says that it is incomplete. */
   readonly problem: string | undefined;
 }
 
@@ -67,7 +67,7 @@ export class ReadCache {
    * Returns the value cached under `key`, which must identify what `load` reads. If the value is stale, calls `load`
    * and waits briefly for its result. Never rejects.
    *
-   * @param reuseMs For how long a successful read is reused at least, from its start
+   * @param reuseMs For how long a read without a problem is reused at least, from its start
    */
   async get<T>(key: string, load: () => Promise<T>, reuseMs = 0): Promise<Read<T>> {
     const entry = this.#entries.get(key) ?? { dueAtMs: -Infinity, usedAtMs: 0 };
@@ -101,8 +101,9 @@ export class ReadCache {
     let restMs = DASHBOARD_READ_FRESH_MS;
     entry.dueAtMs = Infinity;
     try {
-      entry.result = { value: await load(), atMs, reuseMs };
-      entry.problem = undefined;
+      const value = await load();
+      entry.problem = (value as { problem?: string } | null | undefined)?.problem;
+      entry.result = { value, atMs, reuseMs: entry.problem === undefined ? reuseMs : 0 };
       restMs = Math.max(restMs, (this.#clock.monotonicMs() - atMs) * DASHBOARD_READ_REST_FACTOR);
     } catch (error) {
       entry.problem = errorText(error);

@@ -50,3 +50,12 @@ Deno.test("a costly read is reused without counting as old, unless it has failed
   await clock.advance(DASHBOARD_READ_FRESH_MS);
   assertEquals((await get()).value, 3);
 });
+
+Deno.test("a costly read is not reused if it says that it is incomplete", async () => {
+  const clock = new FakeClock();
+  const cache = new ReadCache(clock);
+  const get = (problem?: string) => cache.get("key", async () => ({ problem }), 540_000);
+  assertEquals((await get("no such bucket")).problem, "no such bucket");
+  await clock.advance(DASHBOARD_READ_FRESH_MS);
+  assertEquals(await get(), { value: { problem: undefined }, ageMs: 0, problem: undefined });
+});

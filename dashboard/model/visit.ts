@@ -100,10 +100,9 @@ export class Visit {
   ): Promise<T | undefined> {
     const reuseMs = reuse && Math.min(reuse.maxMs, reuse.perDeviceMs * this.live.view.devices.size);
     const { ageMs, problem, value } = await this.live.reads.get(key, () => load(this.live.fleet), reuseMs);
-    const why = problem ?? (value && "problem" in value ? value.problem : undefined);
     // Add no note while the dashboard has lost contact with the fleet, because a banner already says so.
-    if (why !== undefined && this.live.oldSinceMs === undefined) {
-      this.notes.add(`Part of this page is missing or old: ${why}`);
+    if (problem !== undefined && this.live.oldSinceMs === undefined) {
+      this.notes.add(`Part of this page is missing or old: ${problem}`);
     }
     if (ageMs > DASHBOARD_OLD_AFTER_MS) this.lagMs = Math.max(this.lagMs, ageMs);
     return value;
@@ -195,8 +194,8 @@ export class Visit {
   }
 
   /**
-   * Returns the failed or unhealthy deployments and their reasons, by device id. They come from the deployments' tallies, because
-   * a device's status does not list them.
+   * Returns the failed or unhealthy deployments and their reasons, by device id. They come from the deployments' tallies,
+   * because a device's status does not list them.
    */
   async unhealthyDeployments(): Promise<ReadonlyMap<string, readonly string[]>> {
     const { view } = this.live;
