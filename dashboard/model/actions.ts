@@ -23,6 +23,8 @@ export interface CommandLine {
   readonly devices?: Device[] | undefined;
   /** The resources as the preview found them. The command writes none that somebody else has changed since. */
   readonly stamps?: readonly Stamp[];
+  /** The devices on which the preview would start tasks. The command starts none if any other device has joined them. */
+  readonly taskTargets?: readonly string[] | undefined;
 }
 
 /** What a dry run of `apply` reports if the command would refuse without `--yes`. */
@@ -41,7 +43,9 @@ export interface CommandResult {
   readonly notes: string;
   /** Standard output and standard error together, in the order in which the command printed them. */
   readonly text: string;
-  readonly yesNeed?: YesNeed;
+  readonly yesNeed?: YesNeed | undefined;
+  /** The devices on which the command starts tasks, or would. */
+  readonly taskTargets?: readonly string[] | undefined;
 }
 
 /** Reads and writes manifests, as `fleetctl` does. */

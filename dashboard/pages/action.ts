@@ -149,10 +149,10 @@ async function dryRun(
 ): Promise<Pick<CommandResult, "ok" | "text" | "yesNeed"> & { readonly command: CommandLine }> {
   const line = (...flags: string[]) => commandLine(action, target?.name, form, flags);
   if (action.noDryRun) return { command: line(), ok: true, text: "" };
-  const attempt = async (...flags: string[]) => ({
-    ...await run({ ...line(...flags, "--dry-run"), devices: cachedDevices(visit) }),
-    command: line(...flags),
-  });
+  const attempt = async (...flags: string[]) => {
+    const { taskTargets, ...result } = await run({ ...line(...flags, "--dry-run"), devices: cachedDevices(visit) });
+    return { ...result, command: { ...line(...flags), taskTargets } };
+  };
   // For `apply`, `--yes` does more than skip a question: it gives up the hour in which a removal can be undone.
   if (action !== APPLY) return await attempt("--yes");
   const plain = await attempt();

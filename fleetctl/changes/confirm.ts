@@ -136,15 +136,18 @@ export function reachOf(tasks: readonly TaskImpact[]) {
 }
 
 /**
- * Previews new tasks and asks whether to start them, unless they would simply upgrade a single device.
+ * Previews new tasks and asks whether to start them, unless they would simply upgrade a single device. A dry
+ * run only reports their targets to the terminal.
  *
  * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines; `E_USAGE` if there is no terminal to ask on
  */
 export async function confirmTasks(
   tasks: readonly TaskImpact[],
-  { output, yes }: ChangeOptions & OutputOptions,
+  { dryRun, output, yes }: ChangeOptions & OutputOptions,
   terminal: Terminal,
 ): Promise<void> {
+  terminal.onTaskTargets?.(tasks.flatMap(({ devices }) => devices));
+  if (dryRun) return;
   for (const task of output === "table" ? tasks : []) {
     await say(terminal, `${qualifiedName("TaskRun", task.task)}\n${renderTaskPreview(task, terminal.paint)}`);
   }

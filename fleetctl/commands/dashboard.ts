@@ -4,10 +4,11 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { isFleetError } from "../../contracts/core/errors.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import type { CommandLine, Manifests, RunCommand, YesNeed } from "../../dashboard/model/actions.ts";
 import { stampCheckingStore } from "../../dashboard/model/stamps.ts";
 import { type Abilities, Dashboard } from "../../dashboard/server.ts";
+import { someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { mayChangeResources } from "../../fleet/stores/kubernetes/access_review.ts";
@@ -84,8 +85,9 @@ function parsePort(text: string): number {
 }
 
 function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess): RunCommand {
-  return async ({ argv, devices, stamps = [], stdin }) => {
+  return async ({ argv, devices, stamps = [], stdin, taskTargets: previewed }) => {
     let yesNeed: YesNeed | undefined;
+    let taskTargets: readonly string[] | undefined;
     const printed = { output: "", notes: "", text: "" };
     const printTo = (stream: "output" | "notes") => async (more: string) => {
       const shown = stream === "notes" ? more.replace(`${USAGE_HINT}\n`, "") : more;
@@ -103,6 +105,10 @@ function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess
         canAsk: false,
         confirm: async () => null,
         onYesNeeded: (need) => yesNeed = need,
+        onTaskTargets(deviceIds) {
+          if (previewed) refuseNewTargets(deviceIds, previewed);
+          taskTargets = deviceIds;
+        },
       },
       readInput: async () => new TextEncoder().encode(stdin),
       async openFleet(...args) {
@@ -111,8 +117,16 @@ function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess
         return { ...opened, store: stampCheckingStore(opened.store, stamps) };
       },
     });
-    return { ok: exitCode === EXIT.ok, ...printed, ...yesNeed && { yesNeed } };
+    return { ok: exitCode === EXIT.ok, ...printed, yesNeed, taskTargets };
   };
+}
+
+/** Refuses a task that would reach more than its preview said, because an upgrade cannot be undone. */
+function refuseNewTargets(deviceIds: readonly string[], previewed: readonly string[]): void {
+  const joined = [...new Set(deviceIds).difference(new Set(previewed))];
+  if (joined.length === 0) return;
+  const message = `Cannot start the task: ${someNames(joined)} joined its targets after your preview; check again`;
+  throw new FleetError(message, { code: "E_CONFLICT" });
 }
 
 /** Wraps the dashboard's fleet so that listing devices returns `devices`, and closing leaves the connection open. */

@@ -41,6 +41,8 @@ export interface Terminal {
   readonly askHidden?: ((question: string) => Promise<Uint8Array>) | undefined;
   /** Told by a dry run of `apply` if the command needs a confirmation, so that a dashboard's page can ask for it. */
   readonly onYesNeeded?: (need: YesNeed) => void;
+  /** Told the devices of new tasks, also by a dry run. A dashboard throws if its preview did not count one of them. */
+  readonly onTaskTargets?: (deviceIds: readonly string[]) => void;
 }
 
 interface Sink {

@@ -189,9 +189,11 @@ async function refuseLongDeviceHolds(inputs: readonly ManifestInput[], { fleet }
   }
 }
 
-async function printPreview({ inputs, output, yes }: ApplyRequest, context: CommandContext): Promise<void> {
+async function printPreview(request: ApplyRequest, context: CommandContext): Promise<void> {
+  const { inputs, output, yes } = request;
   const { terminal } = context;
   const { impact, results, schedules, tasks, yesNeed } = await readPreview(inputs, context, yes);
+  await confirmTasks(tasks, request, terminal);
   if (yesNeed.reasons.length > 0) terminal.onYesNeeded?.(yesNeed);
   if (output === "json") {
     await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));

@@ -141,7 +141,7 @@ async function runNowCommand(
     const risk = "this task may install the same packages on every device, and does not resume the schedule";
     await note(terminal, `warning: a canary of task ${stop.task} has stopped the schedule; ${risk}`);
   }
-  if (!dryRun) await confirmTasks([{ task: `${name}-*`, ...preview }], options, terminal);
+  await confirmTasks([{ task: `${name}-*`, ...preview }], options, terminal);
   const task = dryRun ? null : await requestRun(schedule, fleet);
   const resource = qualifiedName(KIND, name);
   if (output === "json") await terminal.out(printableJson({ dryRun, schedule: name, task, ...preview }));

@@ -166,10 +166,8 @@ export async function taskRunCommand(
   const preview = { task: name, ...previewRun(spec, devices, fleet.nowMs()) };
   for (const text of misspelledGroups(spec.allowedGroups, groupsOf(devices))) await note(terminal, `warning: ${text}`);
   await warnOfGroupSource({ fleet, terminal });
-  if (!dryRun) {
-    await confirmTasks([preview], options, terminal);
-    await createTask(startingAs(author, store), name, spec);
-  }
+  await confirmTasks([preview], options, terminal);
+  if (!dryRun) await createTask(startingAs(author, store), name, spec);
   const resource = qualifiedName("TaskRun", name);
   if (output === "json") await terminal.out(printableJson({ dryRun, created: !dryRun, ...preview }));
   else if (dryRun) await say(terminal, `${resource} (dry run)\n${renderTaskPreview(preview, terminal.paint)}`);

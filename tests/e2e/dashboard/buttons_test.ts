@@ -385,6 +385,15 @@ browserTest("one's own dashboard", async (page, t) => {
     await confirmTwice("taken changed since your preview", "already exists");
   });
 
+  await t.step("starts no task if a device has joined its group since the preview", async () => {
+    await open("/runs");
+    await ask("Start a task", { Name: "wider", Groups: "annex" });
+    await previewId();
+    await world.store.create("Device", { name: "newcomer", labels: {}, spec: { groups: ["annex"] } });
+    await confirmTwice("newcomer joined its targets after your preview");
+    assertEquals(await world.store.get("TaskRun", "wider"), null);
+  });
+
   await t.step("reboots a device", async () => {
     world.device("counter", { capabilities: ["https", REBOOT_V1], heartbeatMs: 5_000 });
     await world.groups("counter", ["depot"]);
