@@ -115,8 +115,10 @@ browserTest("one's own dashboard", async (page, t) => {
   });
 
   await t.step("prints only its address and how to stop it", async () => {
-    const [, ...rest] = (await Deno.readTextFile(`${plane.dir}/admins/admin/dashboard.log`)).trimEnd().split("\n");
-    assertEquals(rest, ["fleetctl: open this address in a browser; press Ctrl-C to stop"]);
+    const printed = (await Deno.readTextFile(`${plane.dir}/admins/admin/dashboard.log`)).trimEnd().split("\n");
+    // A slow connection is announced first.
+    const lines = printed.slice(printed.indexOf(dashboard.url));
+    assertEquals(lines, [dashboard.url, "fleetctl: open this address in a browser; press Ctrl-C to stop"]);
   });
 
   await t.step("follows a release, and proceeds past its failed canary", async () => {
