@@ -5,7 +5,7 @@
  */
 import { buildScript } from "../../build/script_form.ts";
 import { type Child, startChild } from "../child_process.ts";
-import { type ProgramResult, tryProgram } from "../run_program.ts";
+import { type ProgramResult, type RunOptions, tryProgram } from "../run_program.ts";
 
 /** What it is set up with. */
 export interface FleetctlSetup {
@@ -89,15 +89,17 @@ export class FleetctlProgram {
    * Runs it to its end.
    *
    * @param args Arguments after its name
-   * @param options Where it runs, what it reads, and what ends it
+   * @param options Where it runs, what it reads, what ends it, and a command that runs it, such as `time`
    */
   async run(
     args: readonly string[],
-    options: { readonly cwd?: string; readonly signal?: AbortSignal } = {},
+    { under = [], ...options }: Pick<RunOptions, "cwd" | "signal" | "stdin"> & { readonly under?: readonly string[] } =
+      {},
   ): Promise<ProgramResult> {
     // The variables of whoever runs this go before a configuration file.
     const inherited = Object.entries(Deno.env.toObject()).filter(([name]) => !name.startsWith("FLEETCTL_"));
-    return await tryProgram(this.path, args, {
+    const [program = "", ...words] = [...under, this.path, ...args];
+    return await tryProgram(program, words, {
       clearEnv: true,
       env: { ...Object.fromEntries(inherited), FLEETCTL_CONFIG: this.configFile, NO_COLOR: "1" },
       ...options,

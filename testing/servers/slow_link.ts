@@ -25,6 +25,11 @@ export interface Relay {
   readonly receivedBytes: number;
   /** The connections that it has accepted. */
   readonly connections: number;
+  /**
+   * The round trips in sequence: requests that are on their way together count once. It is an upper bound, because what a
+   * client sends after an answer need not depend on it.
+   */
+  readonly roundTrips: number;
 }
 
 export interface SlowLink extends Relay, AsyncDisposable {
@@ -141,7 +146,8 @@ export async function startSlowLink(targetPort: number, link: Link): Promise<Slo
   /** Those that an outage has cut off. */
   const dead = new WeakSet<Socket>();
   let isSilent = false;
-  const forward = (from: Socket, to: Socket, line: Line, onDelivered = (_sizeBytes: number) => {}) => {
+  /** @param onSent Is called for each packet, and returns what to call when that arrives */
+  const forward = (from: Socket, to: Socket, line: Line, onSent: (sizeBytes: number) => () => void) => {
     const flow = new Flow(line, link);
     sockets.add(from);
     if (isSilent) dead.add(from);
@@ -152,9 +158,10 @@ export async function startSlowLink(targetPort: number, link: Link): Promise<Slo
       }
       for (let at = 0; at < bytes.length; at += packetBytes) {
         const packet = bytes.subarray(at, at + packetBytes);
+        const onDelivered = onSent(packet.length);
         flow.send(packet.length, () => {
           if (!to.writable) return;
-          onDelivered(packet.length);
+          onDelivered();
           to.write(packet);
         });
       }
@@ -163,12 +170,22 @@ export async function startSlowLink(targetPort: number, link: Link): Promise<Slo
     });
   };
   const relay = async (port: number) => {
-    const counts = { receivedBytes: 0, connections: 0 };
+    const counts = { receivedBytes: 0, connections: 0, roundTrips: 0 };
+    let tripAtServer = 0;
     const server = createServer((client) => {
       counts.connections++;
       const target = connect(port, "127.0.0.1");
-      forward(client, target, up);
-      forward(target, client, down, (sizeBytes) => counts.receivedBytes += sizeBytes);
+      forward(client, target, up, () => {
+        const trip = counts.roundTrips + 1;
+        return () => tripAtServer = Math.max(tripAtServer, trip);
+      });
+      forward(target, client, down, (sizeBytes) => {
+        const trip = tripAtServer;
+        return () => {
+          counts.receivedBytes += sizeBytes;
+          counts.roundTrips = Math.max(counts.roundTrips, trip);
+        };
+      });
     });
     servers.push(server);
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
