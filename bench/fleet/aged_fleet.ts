@@ -89,7 +89,7 @@ async function measureRound({ devices, fleetctl, ids, operator, readyUrl }: Flee
   await using status = startChild({ command: [fleetctl.path, "--config", fleetctl.configFile, "status"] });
   await status.ended;
   const endedS = nowS();
-  // Its exit code says nothing: the server's certificate lasts only a day, which is urgent.
+  // Its exit code tells of the fleet's findings, not of whether it has run.
   if (!status.stdout.includes(" online")) throw new Error(`Cannot run status: ${status.output}`);
   await operator.stop();
   return { [START]: readyS - startedS, [STATUS]: endedS - readyS };

@@ -90,14 +90,14 @@ interface FleetRequest {
   readonly heartbeatS: number;
 }
 
-interface Output {
+export interface Output {
   readonly write: (text: string) => void;
   readonly complain: (line: string) => void;
 }
 
-function wholeNumber(option: string, text: string, max: number): number {
-  if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text);
-  throw new TypeError(`--${option} has "${text}", want a whole number from 1 to ${max}`);
+export function wholeNumber(option: string, text: string, max: number, min = 1): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
+  throw new TypeError(`--${option} has "${text}", want a whole number from ${min} to ${max}`);
 }
 
 /** Returns a message if the command line is wrong. */

@@ -16,7 +16,7 @@ import { forEachInTurn } from "./turns.ts";
 
 const ROUNDS = 5;
 /** About 10 KB, as on a well-equipped server. */
-const SOURCES = Array.from({ length: 430 }, (_, index) => `lib${index}=1.${index}-1+deb12u1`).join(" ");
+export const SOURCES = Array.from({ length: 430 }, (_, index) => `lib${index}=1.${index}-1+deb12u1`).join(" ");
 
 export async function measurePackages({ directory, report, size }: FleetRun): Promise<Readings> {
   await using stack = new AsyncDisposableStack();

@@ -28,6 +28,7 @@ const DEVICE_HOST = new URL("./device_host.ts", import.meta.url);
 export const DEVICES_PER_HOST = 2_500;
 const PHASE_TIMEOUT_MS = 1_200_000;
 const POLL_MS = 200;
+const YEAR_MS = 365 * 86_400_000;
 /**
  * Saves CPU for the server. Collecting the garbage of thousands of agents in one heap costs far more than it does on as
  * many devices, and its pauses make their requests time out.
@@ -77,6 +78,8 @@ export async function startBroker(
     await startTlsNatsServer({
       parent,
       jetStream: true,
+      // A certificate that expires soon would be an urgent finding of every `status`.
+      notAfter: new Date(Date.now() + YEAR_MS),
       config: MONITORING_CONFIG + config + accounts,
       ...defined({ program }),
     }),
@@ -121,8 +124,8 @@ export async function startOperator(
   return { pid: child.pid, bus, store };
 }
 
-export async function registerDevice({ store }: Operator, name: string): Promise<void> {
-  await store.create("Device", { name, labels: {}, spec: { groups: RELEASE.spec.allowedGroups } });
+export async function registerDevice({ store }: Operator, name: string, labels = {}): Promise<void> {
+  await store.create("Device", { name, labels, spec: { groups: RELEASE.spec.allowedGroups } });
 }
 
 export async function registerDevices(operator: Operator, size: number): Promise<void> {
@@ -162,14 +165,19 @@ export async function releaseToAll(
 }
 
 /** Creates a deployment and resolves when its status counts every device as ready. */
-export async function deployToAll({ store }: Operator, size: number): Promise<void> {
+export async function deployToAll(operator: Operator, size: number): Promise<void> {
   const { metadata: { name }, spec } = deployment({ name: "app", soakSeconds: 0 });
-  await store.create("FleetDeployment", { name, labels: {}, spec });
+  await operator.store.create("FleetDeployment", { name, labels: {}, spec });
+  await untilDeployed(operator, name, size);
+}
+
+/** Resolves when a deployment's status counts every device as ready with its current spec. */
+export async function untilDeployed({ store }: Operator, name: string, size: number): Promise<void> {
   await until("the deployment to be counted", async () => {
-    const status = (await store.get("FleetDeployment", name).catch(() => null))?.status;
+    const { metadata, status } = await store.get("FleetDeployment", name).catch(() => null) ?? {};
     const problem = status?.lastError ?? status?.rollout?.hold?.message;
     if (problem !== undefined) throw new Error(`Cannot deploy to every device: ${problem}`);
-    return status?.ready === size;
+    return status?.ready === size && status.observedGeneration === metadata?.generation;
   });
 }
 

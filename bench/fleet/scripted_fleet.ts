@@ -16,7 +16,7 @@ import {
   untilOnline,
 } from "./processes.ts";
 import type { Readings } from "./report.ts";
-import { ScriptedDevices } from "./scripted_devices.ts";
+import { type DeviceDetails, NO_DETAILS, ScriptedDevices } from "./scripted_devices.ts";
 import { deviceIds } from "./simulated_device.ts";
 import { forEachInTurn, IN_FLIGHT } from "./turns.ts";
 
@@ -24,7 +24,7 @@ const TIME = "until all are counted, s";
 export const SERVER_SIDE_CPU = "server-side CPU, s";
 
 /** A server, an operator, and scripted devices that are online. */
-interface ScriptedFleet {
+export interface ScriptedFleet {
   readonly broker: Broker;
   readonly operator: Operator;
   readonly devices: ScriptedDevices;
@@ -34,18 +34,20 @@ interface ScriptedFleet {
 
 export async function startScriptedFleet(
   stack: AsyncDisposableStack,
-  { directory, size }: FleetRun,
+  { details = NO_DETAILS, directory, size }: Pick<FleetRun, "directory" | "size"> & {
+    readonly details?: DeviceDetails;
+  },
   choice?: OperatorChoice,
   serverProgram?: string,
 ): Promise<ScriptedFleet> {
   const broker = await startBroker(stack, directory, 0, "", serverProgram);
   const operator = await startOperator(stack, broker, size, choice);
-  const devices = new ScriptedDevices(operator.bus, size);
+  const devices = new ScriptedDevices(operator.bus, size, details);
   const ending = new AbortController();
   const alive = devices.keepAlive(ending.signal).catch((error) => ending.abort(error));
   stack.defer(() => (ending.abort(), alive));
   await forEachInTurn(deviceIds(size), async (deviceId) => {
-    await registerDevice(operator, deviceId);
+    await registerDevice(operator, deviceId, details.labels(deviceId));
     await devices.boot(deviceId);
   });
   await untilOnline(operator, size, IN_FLIGHT);

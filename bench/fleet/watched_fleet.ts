@@ -20,7 +20,7 @@ const SAMPLE_MS = 100;
 const SCRAPE_MS = 15_000;
 
 /** Asks for an address at an interval, as an open page does, and keeps the time of each answer. */
-class Poller implements AsyncDisposable {
+export class Poller implements AsyncDisposable {
   readonly #timesMs: number[] = [];
   readonly #ending = new AbortController();
   readonly #polling: Promise<void>;
@@ -64,11 +64,11 @@ class Poller implements AsyncDisposable {
   }
 }
 
-/** Trades the key in the dashboard's address for a cookie, and follows the first page. */
-async function openPage(address: string): Promise<Poller> {
+/** Trades the key in the dashboard's address for a cookie. */
+export async function cookieFor(address: string): Promise<string> {
   const response = await fetch(address, { redirect: "manual" });
   await response.body?.cancel();
-  return new Poller(new URL("/", address), DASHBOARD_POLL_MS, response.headers.get("set-cookie")?.split(";")[0]);
+  return response.headers.get("set-cookie")?.split(";")[0] ?? "";
 }
 
 /** From the line that `fleetctl status` and the dashboard share. */
@@ -88,7 +88,7 @@ async function measureStatus({ configFile, path }: FleetctlProgram, { report }: 
     }
   }
   const online = devicesOnline(child.stdout);
-  // Its exit code says nothing: the server's certificate lasts only a day, which is urgent.
+  // Its exit code tells of the fleet's findings, not of whether it has run.
   if (Number.isNaN(online)) report(`status has failed: ${child.output}`);
   return { "status, s": nowS() - startedS, ...used, "status, devices online": online };
 }
@@ -102,7 +102,7 @@ export async function measureWatched(run: FleetRun): Promise<Readings> {
   const { broker, devices, operator, signal } = fleet;
   const fleetctl = await FleetctlProgram.create(loginOf(broker));
   const dashboard = stack.use(await fleetctl.dashboard());
-  const page = stack.use(await openPage(dashboard.url));
+  const page = stack.use(new Poller(new URL("/", dashboard.url), DASHBOARD_POLL_MS, await cookieFor(dashboard.url)));
   const health = stack.use(new Poller(new URL(`http://${metrics.host}:${metrics.port}/healthz`), SAMPLE_MS));
   const scrapes = stack.use(new Poller(new URL(`http://${metrics.host}:${metrics.port}/metrics`), SCRAPE_MS));
   const setUpS = nowS() - startedS;

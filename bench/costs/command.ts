@@ -1,0 +1,122 @@
+/**
+ * `./dev bench costs`: what everyday commands and dashboard pages cost, beside those of an earlier release.
+ *
+ * @module
+ */
+import { parseArgs } from "node:util";
+import { errorText } from "../../contracts/core/errors.ts";
+import { FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
+import { findProgram } from "../../testing/find_program.ts";
+import { type Output, wholeNumber } from "../fleet/command.ts";
+import { nowS } from "../fleet/meters.ts";
+import { renderNumber } from "../fleet/report.ts";
+import { buildBaseline } from "../measure/baseline.ts";
+import { makeBenchDirectory, removeBenchDirectory } from "../measure/bench_directory.ts";
+import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
+import { alignColumns } from "../measure/render_figures.ts";
+import { SIZE_MIN } from "./everyday_fleet.ts";
+import { type CostsRun, measureEverydayWork, TODAY } from "./everyday_work.ts";
+import type { Cost } from "./metered_fleetctl.ts";
+
+const SIZES_DEFAULT = "10,2000,20000";
+/** Release 0.5.0. */
+const BASELINE_DEFAULT = "20a0bbae";
+const OPEN_MAX_S = 3_600;
+
+const USAGE = `usage: ./dev bench costs [OPTIONS]
+
+  --sizes N,...      devices in each fleet, at least ${SIZE_MIN}; default: ${SIZES_DEFAULT}
+  --baseline COMMIT  the fleetctl to compare with; default: ${BASELINE_DEFAULT}, which is 0.5.0
+  --seconds S        how long a page stays open; default: 60 to 600, so that the dashboard repeats its rarest read
+
+Needs GNU time. Ends with one line of JSON.
+`;
+
+const HEADINGS: Readonly<Record<keyof Cost, string>> = {
+  cpuS: "CPU, s",
+  peakMib: "peak, MiB",
+  receivedMib: "from NATS, MiB",
+  roundTrips: "round trips",
+};
+
+/** Costs by work, and then by build. */
+type Costs = Record<string, Record<string, Cost>>;
+
+interface CostsRequest {
+  readonly fleets: readonly Pick<CostsRun, "openS" | "size">[];
+  readonly baselineRevision: string;
+}
+
+/** The dashboard reuses its findings about images for two seconds per device, and for less than ten minutes. */
+function defaultOpenS(size: number): number {
+  return Math.min(600, 60 + 2 * size);
+}
+
+/** Returns a message if the command line is wrong. */
+export function parseCostsArgs(args: readonly string[]): CostsRequest | string {
+  try {
+    const { values: { baseline, seconds, sizes } } = parseArgs({
+      args: [...args],
+      options: {
+        sizes: { type: "string", default: SIZES_DEFAULT },
+        baseline: { type: "string", default: BASELINE_DEFAULT },
+        seconds: { type: "string" },
+      },
+    });
+    const fleets = sizes.split(",").map((text) => {
+      const size = wholeNumber("sizes", text, FLEET_SIZE_MAX, SIZE_MIN);
+      return { size, openS: seconds === undefined ? defaultOpenS(size) : wholeNumber("seconds", seconds, OPEN_MAX_S) };
+    });
+    return { fleets, baselineRevision: baseline };
+  } catch (error) {
+    if (error instanceof TypeError) return error.message;
+    throw error;
+  }
+}
+
+/** Each cell has today's figure, and the baseline's in brackets. */
+export function renderCosts(size: number, costs: Costs, baselineName: string): string {
+  const figures = Object.keys(HEADINGS) as (keyof Cost)[];
+  const rows = Object.entries(costs).map(([work, byBuild]) => {
+    const show = (build: string, figure: keyof Cost) => renderNumber(byBuild[build]?.[figure] ?? NaN);
+    return [work, ...figures.map((figure) => `${show(TODAY, figure)} (${show(baselineName, figure)})`)];
+  });
+  return alignColumns([[`${size} devices`, ...Object.values(HEADINGS)], ...rows]).map((line) => `${line}\n`).join("");
+}
+
+/** @returns the exit code */
+export async function benchCosts(args: readonly string[], { complain, write }: Output): Promise<number> {
+  if (args.includes("--help")) return write(USAGE), 0;
+  const request = parseCostsArgs(args);
+  if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
+  if (findProgram("time") === null) return complain("Cannot measure commands: GNU time is not installed"), 1;
+  const baseline = await buildBaseline(request.baselineRevision);
+  if (typeof baseline === "string") return complain(baseline), 64;
+  await using stack = new AsyncDisposableStack();
+  const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
+  const results: Record<number, Costs> = {};
+  let exitCode = 0;
+
+  write(`machine: ${await describeMachine(directory)}; load ${loadPerProcessor().toFixed(2)} per processor\n`);
+  write(`in brackets: ${baseline.version} (${baseline.name})\n`);
+  for (const { openS, size } of request.fleets) {
+    const costs: Costs = results[size] = {};
+    const startedS = nowS();
+    const report = (progress: string) => complain(`${size} devices, ${Math.round(nowS() - startedS)} s: ${progress}`);
+    const fail = (problem: string) => {
+      write(`failed: ${size} devices: ${problem}\n`);
+      exitCode = 1;
+    };
+    const record: CostsRun["record"] = (work, build, cost) => {
+      if (typeof cost === "string") fail(`${work} (${build}): ${cost}`);
+      else (costs[work] ??= {})[build] = cost;
+    };
+    report("setting up");
+    await measureEverydayWork({ baseline, directory, openS, record, report, size }).catch((error) =>
+      fail(errorText(error))
+    );
+    write(`\n${renderCosts(size, costs, baseline.name)}`);
+  }
+  write(`\n${JSON.stringify(results)}\n`);
+  return exitCode;
+}
