@@ -13,7 +13,7 @@ pure("a device info validates every field", () => {
     packageProblem: "it did not start",
     undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
-    upgradeTrial: HELD_BACK_TRIAL,
+    upgradeTrial: { ...HELD_BACK_TRIAL, nextTrial: "long" },
   };
   const workloads = {
     enabled: true,

@@ -83,7 +83,7 @@ pure("a device's spec and status validate every field", () => {
     packageProblem: "it did not start",
     undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
-    upgradeTrial: HELD_BACK_TRIAL,
+    upgradeTrial: { ...HELD_BACK_TRIAL, nextTrial: "long" },
     supportProblem: "it is not JSON",
     credentialsExpireAt: time,
     earlierFailures,

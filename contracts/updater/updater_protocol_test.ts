@@ -115,7 +115,7 @@ pure("the parts of a response validate every field", () => {
     packageProblem: "it did not start",
     undoneSettings: HELD_SETTINGS,
     settingsProblem: "apply_grants failed",
-    upgradeTrial: HELD_BACK_TRIAL,
+    upgradeTrial: { ...HELD_BACK_TRIAL, nextTrial: "long" },
     releaseNumber: 6,
     journalProblem: "the file system is read-only",
     hold: { reason: "disk", until: "2030-01-01T00:00:00.000Z" },
