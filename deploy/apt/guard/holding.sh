@@ -13,20 +13,27 @@ TRIAL_AFTER_HOLD_SECONDS=90
 
 # check_with_hold CHECK: runs the checks. If they fail during a hold, waits for its end, and runs them again.
 check_with_hold() {
-  # Without the hold, the device would have gone back before this boot.
-  [ "$held_seconds" = 0 ] || count_delay_from "$started"
-  ! "$1" || return 0
+  round_seconds=$TRIAL_SECONDS
+  if [ "$held_seconds" != 0 ]; then
+    # Without the hold, the device would have gone back before this boot.
+    count_delay_from "$started"
+    # Both rounds must fit into the rest of the delay, unless these files have had no boot yet.
+    [ "$boots" -le 1 ] || round_seconds=$(((HOLD_DELAY_SECONDS - $(delay_so_far)) / 2))
+  fi
+  ! check_within "$round_seconds" "$1" || return 0
   while await_end_of_hold; do
-    ! check_briefly "$1" || return 0
+    started=$(uptime_seconds)
+    ! check_within "$TRIAL_AFTER_HOLD_SECONDS" "$1" || return 0
   done
   return 1
 }
 
-check_briefly() {
+# check_within SECONDS CHECK: shortens each round to that time, but not below TRIAL_AFTER_HOLD_SECONDS.
+check_within() {
   whole_trial_seconds=$TRIAL_SECONDS brief_code=0
-  [ "$TRIAL_SECONDS" -le "$TRIAL_AFTER_HOLD_SECONDS" ] || TRIAL_SECONDS=$TRIAL_AFTER_HOLD_SECONDS
-  started=$(uptime_seconds)
-  "$1" || brief_code=$?
+  brief_seconds=$(($1 > TRIAL_AFTER_HOLD_SECONDS ? $1 : TRIAL_AFTER_HOLD_SECONDS))
+  [ "$TRIAL_SECONDS" -le "$brief_seconds" ] || TRIAL_SECONDS=$brief_seconds
+  "$2" || brief_code=$?
   TRIAL_SECONDS=$whole_trial_seconds
   return "$brief_code"
 }
@@ -45,12 +52,14 @@ await_end_of_hold() {
 }
 
 # Whether too many boots have ended before the trial did. A technician may switch a device off and on, so during a hold
-# each further boot gets its checks, and counts as the longest time that those can take.
+# each further boot gets its checks, and counts as the longest time that those can take. The same goes for a boot after a
+# hold that has delayed the rollback, since the repair may have worked.
 has_used_up_boots() {
   [ "$boots" -gt "$BOOTS_MAX" ] || return 1
   await_early_boot
   count_delay_from "$started"
-  ! { may_delay && count_ahead "$((2 * TRIAL_SECONDS + HOLD_STEP_SECONDS))"; }
+  [ "$held_seconds" != 0 ] || is_on_hold || return 0
+  ! { has_delay_left && count_ahead "$((2 * TRIAL_SECONDS + HOLD_STEP_SECONDS))"; }
 }
 
 # count_delay_from UPTIME: sets $delay_start, once in a boot, to the uptime at which the delay would have begun if the
@@ -58,7 +67,8 @@ has_used_up_boots() {
 count_delay_from() { delay_start=${delay_start:-$(($1 - held_seconds))}; }
 
 delay_so_far() { echo "$(($(uptime_seconds) - delay_start))"; }
-may_delay() { [ "$(delay_so_far)" -lt "$HOLD_DELAY_SECONDS" ] && is_on_hold; }
+has_delay_left() { [ "$(delay_so_far)" -lt "$HOLD_DELAY_SECONDS" ]; }
+may_delay() { has_delay_left && is_on_hold; }
 is_off_hold() { ! is_on_hold; }
 
 # count_ahead SECONDS: stores the delay as it will be after that time.

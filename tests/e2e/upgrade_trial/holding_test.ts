@@ -47,6 +47,29 @@ for (const [name, install, layers] of LAYERS) {
       assertWholeDelay(3_600 - TRIAL_S + space.uptimeS);
     },
   );
+
+  test(`a reboot late in a hold gives ${name} only the rest of the two hours`, async (device, space) => {
+    await install(device);
+    holdFor(space, DAY_S);
+    assertEquals(await device.boot({ ...OFFLINE, powerOffS: 7_201 }), "loses power");
+    // Each round takes as long as it may.
+    assertEquals(await device.boot({ agentReadyS: 90, natsLostS: 0, stepS: 45 }), "reboots");
+    assert(7_200 - TRIAL_S + space.uptimeS <= DELAY_MAX_S, `the last boot took ${space.uptimeS} s`);
+  });
+
+  for (const [outcome, boot, after] of [["stay", {}, layers], ["go back", STRANDED, "old/own"]] as const) {
+    test(
+      `after many boots and a hold that ended overnight, ${name} get a check and ${outcome}`,
+      async (device, space) => {
+        await install(device);
+        holdFor(space, 3_600);
+        await device.boot({ ...OFFLINE, powerOffS: TRIAL_S + 1 });
+        for (let boots = 1; boots < 3; boots++) await device.boot({ ...OFFLINE, powerOffS: 1 });
+        await device.boot({ ...boot, offS: DAY_S });
+        assertEquals(device.layers, after);
+      },
+    );
+  }
 }
 
 test("settings and packages share the two hours", async (device, space) => {
