@@ -1,6 +1,6 @@
 # The settings' actions of the table in states.sh. Each fires one event, unless its state is final for this boot.
 
-# Good files that pass this soon leave little time in which an outage could have ended.
+# Good files that pass each round this soon leave little time in which an outage could have ended.
 QUICK_SECONDS=120
 # Settings that take the device down must not do so forever.
 BOOTS_MAX=3
@@ -46,12 +46,11 @@ check_new() {
   fi
 }
 
-run_both_rounds() { unlocked run_agent_check && unlocked run_first_apt_checks && unlocked run_settled_checks; }
-
-run_settled_checks() {
-  await_settled_boot
-  run_nats_check && run_apt_checks
+run_both_rounds() {
+  unlocked run_agent_check && unlocked run_first_apt_checks && unlocked await_settled_boot && unlocked run_settled_checks
 }
+
+run_settled_checks() { run_nats_check && run_apt_checks; }
 
 # The task has left the rebuild to this boot, so the new files are not in effect yet.
 complete_boot_files() {
@@ -128,9 +127,11 @@ check_apt() {
     return 0
   fi
   first_pass=$(uptime_seconds)
+  unlocked await_settled_boot
+  settled_at=$(uptime_seconds)
   if ! unlocked keeping_cause run_settled_checks; then
     fire Failed
-  elif [ "$first_pass" -le "$((started + QUICK_SECONDS))" ]; then
+  elif [ "$first_pass" -le "$((started + QUICK_SECONDS))" ] && [ "$(uptime_seconds)" -le "$((settled_at + QUICK_SECONDS))" ]; then
     fire PassedQuickly
   elif [ -n "$late_task" ] && [ "$late_task" != "$task" ]; then
     fire PassedLateAgain

@@ -4,7 +4,9 @@
 # Waits two minutes, or a third of a shorter trial, and sets $check_end for the second round. The lab sets SETTLE_SECONDS
 # where a boot is meant to pass.
 await_settled_boot() {
-  sleep "${SETTLE_SECONDS:-$((TRIAL_SECONDS < 360 ? TRIAL_SECONDS / 3 : 120))}"
+  settle_seconds=${SETTLE_SECONDS:-$((TRIAL_SECONDS < 360 ? TRIAL_SECONDS / 3 : 120))}
+  say "has passed the first check; the second follows in $settle_seconds seconds"
+  sleep "$settle_seconds"
   check_end=$(($(uptime_seconds) + TRIAL_SECONDS))
 }
 

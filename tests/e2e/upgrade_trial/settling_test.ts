@@ -1,6 +1,6 @@
 /** A pass counts only once the boot has settled, for packages and for settings. */
-import { assert, assertEquals } from "@std/assert";
-import { test, type TrialDevice } from "../../integration/apt/trial_device.ts";
+import { assert, assertEquals, assertMatch } from "@std/assert";
+import { test, type TrialDevice, UPGRADE_GUARD } from "../../integration/apt/trial_device.ts";
 import { type Boot, SOURCES } from "../../integration/apt/workspace.ts";
 
 /** The agent is ready at once, and stays so when it loses NATS. */
@@ -26,6 +26,19 @@ test("settings that cut the device off after the first pass are rejected", async
   await installSettings(device);
   assertEquals(await device.settle((layers) => layers === "old/new" ? LATE_CUT : {}), ["old/new", "old/own"]);
   assertEquals([space.state, (await space.record())?.cause], ["rejected", NO_ANSWER]);
+});
+
+test("settings are not rejected at once if the old ones pass the second round late", async (device, space) => {
+  await installSettings(device);
+  await device.settle((layers) => ({ ...LATE_CUT, natsBackS: layers === "old/new" ? 730 : 710, stepS: 120 }));
+  assertEquals([device.layers, space.state], ["old/own", "undecided"]);
+});
+
+test("the log says that a second check follows the first", async (device, space) => {
+  await device.upgrade();
+  space.powerOn({});
+  const { out } = await space.run("sh", `${UPGRADE_GUARD}/guard.sh`, "watch");
+  assertMatch(out, /Booted.*\n.* has passed the first check; the second follows in 120 seconds\n.*Passed/);
 });
 
 test("neither layer is blamed if the old system fails the second round too", async (device, space) => {

@@ -35,6 +35,8 @@ export interface Boot {
   readonly agentStatus?: string;
   /** From when NATS no longer answers, although the agent stays ready. */
   readonly natsLostS?: number;
+  /** From when NATS answers again. */
+  readonly natsBackS?: number;
   /** From when apt reaches the fleet's repository. */
   readonly repositoryS?: number;
   readonly isEmergency?: boolean;
@@ -63,6 +65,7 @@ const HEALTHY: Required<Boot> = {
   agentReadyS: 0,
   agentStatus: "[network] no route to host",
   natsLostS: NEVER,
+  natsBackS: NEVER,
   repositoryS: 0,
   isEmergency: false,
   updaterIdleS: 0,

@@ -23,12 +23,13 @@ build() {
   printf '%s' "$text" >"$boot_file.new" && /bin/mv "$boot_file.new" "$boot_file"
 }
 
-# self_test UNIT-FILE: writes the agent's report where the unit sends it. Podman's failure must not matter.
+# self_test UNIT-FILE: writes the agent's report where the unit sends it.
 self_test() {
   /bin/cp "$1" "$WORKSPACE/self-test.service"
   login='"result":"ok"'
-  [ "$uptime" -ge "$agentReadyS" ] && [ "$uptime" -lt "$natsLostS" ] || login='"result":"failed","reason":"no route to host"'
-  echo '{"checks":[{"name":"podman","result":"failed"},{"name":"nats",'"$login"'}]}' >"$(sed -n 's/^StandardOutput=file://p' "$1")"
+  [ "$uptime" -ge "$agentReadyS" ] && { [ "$uptime" -lt "$natsLostS" ] || [ "$uptime" -ge "$natsBackS" ]; } ||
+    login='"result":"failed","reason":"no route to host"'
+  echo '{"checks":[{"name":"config","result":"ok"},{"name":"nats",'"$login"'}]}' >"$(sed -n 's/^StandardOutput=file://p' "$1")"
 }
 
 case ${0##*/} in
