@@ -68,7 +68,6 @@ has_boot_ended() { is_agent_ready || is_in_emergency_mode; }
 has_fresh_answer() {
   left=$((check_end - $(uptime_seconds)))
   members=$(run_self_test "$((left > 0 ? left : 1))" | tail -n 1 | json_members with-lists) || members=''
-  # Only this one check counts. The others may fail for reasons that cut nobody off, such as a stopped Podman.
   login=$(printf '%s\n' "$members" | sed -n 's/^\(checks\.[0-9]*\)\.name\t"nats"$/\1/p')
   [ "$(member "$login.result")" != '"ok"' ] || return 0
   error=$(member "$login.reason" | sed 's/^"//; s/"$//; s/\\"/"/g' | first_line)
@@ -76,8 +75,9 @@ has_fresh_answer() {
   return 1
 }
 
-# run_self_test SECONDS: prints the agent's report, unless the time runs out. The unit is a copy of the agent's, with the
-# site's drop-ins, so it has the same user, sandbox and proxy. systemd loads a new unit without a reload.
+# run_self_test SECONDS: prints the agent's report, unless the time runs out. It tests only the login, because the other
+# checks may hang for reasons that cut nobody off. The unit is a copy of the agent's, with the site's drop-ins, so it has
+# the same user, sandbox and proxy. systemd loads a new unit without a reload.
 run_self_test() {
   self_test_unit=$root/run/systemd/system/$SELF_TEST_UNIT
   : >"$work/self-test"
@@ -93,7 +93,7 @@ $(systemctl cat "$AGENT" | awk '/^[ \t]*\[.*\][ \t]*$/ { is_copied = /\[Service\
 
 Type=oneshot
 $(printf '%s=\n' ExecCondition ExecStartPre ExecStart ExecStartPost ExecStop ExecStopPost RuntimeDirectory)
-ExecStart=$AGENT_LINK --self-test --config $CONFIG/agent.json
+ExecStart=$AGENT_LINK --test-login --config $CONFIG/agent.json
 StandardOutput=file:$work/self-test
 StandardError=journal
 Restart=no

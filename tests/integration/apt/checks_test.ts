@@ -33,7 +33,7 @@ test("the self-test gets the agent's user and a site's proxy, but not the agent'
   await check(space, "has_fresh_answer");
   const unit = space.read("self-test.service");
   assertMatch(unit, /^User=fleet-agent$.*^EnvironmentFile=.*^Environment=HTTPS_PROXY=http:\/\/p\$1$/ms);
-  assertMatch(unit, /^ExecStart=$.*^ExecStart=\S+ --self-test .*^TimeoutStartSec=60$/ms);
+  assertMatch(unit, /^ExecStart=$.*^ExecStart=\S+ --test-login .*^TimeoutStartSec=60$/ms);
   assertNotMatch(unit, /^(?:OnFailure|Wants|WantedBy)=/m);
   assertEquals([...Deno.readDirSync(`${space.folder}/device/run/systemd/system`)], []);
 });
