@@ -151,7 +151,16 @@ delete_added() (
   sort -r "$work/added-folders" | cut -c 2- | xargs -r -d '\n' rmdir --ignore-fail-on-non-empty -- || :
 )
 
+# The listing lacks ACLs and other extended attributes, so a deleted folder returns from its copy.
+return_deleted_folders() {
+  also_in "$work/changed" <"$work/old-folders" | while IFS= read -r path; do
+    [ -e "$root$path" ] || [ -L "$root$path" ] || printf '%s\n' "$path"
+  done >"$work/deleted-folders"
+  [ ! -s "$work/deleted-folders" ] || relative_paths <"$work/deleted-folders" | copy_files "$root$KEPT/files" "$root/"
+}
+
 return_folders() {
+  never_fail return_deleted_folders
   awk -F '\t' 'FILENAME == ARGV[1] { changed[$0]; next } $1 in changed && $2 ~ /^folder/ { print $2, $1 }' \
     "$work/changed" "$root$KEPT/before" | while read -r _ mode owner path; do
     { mkdir -p -- "$root$path" && chown -- "$owner" "$root$path" && chmod -- "$mode" "$root$path"; } || warn "cannot put back $path"

@@ -30,6 +30,21 @@ test("a rollback undoes an edit in place that keeps the file's size and time", a
   assertEquals(space.read(`device/${path}`), "old");
 });
 
+test("a deleted folder returns with its ACLs", async (device) => {
+  // Unlike setfacl, tar is on every machine.
+  await device.sh(
+    `cd device/etc; acl=$(printf 'user::rwx\\nuser:%s:r-x\\ngroup::---\\nmask::r-x\\nother::---' "$(id -u)")
+    tar -c --format=posix --pax-option="SCHILY.acl.access:=$acl,SCHILY.acl.default:=$acl" --no-recursion deleted |
+      tar -xp --acls`,
+  );
+  const acls = () => device.sh("tar -c --acls -C device/etc deleted | tar -tvv --acls | grep ' a: '");
+  const before = await acls();
+  assertMatch(before, /user:[^:]+:r-x.*default:user:[^:]+:r-x/s);
+  await device.upgrade();
+  await device.settle(badPackages);
+  assertEquals(await acls(), before);
+});
+
 test("the guard shows the checksum of a secret to no other user", async (device, space) => {
   space.write({ "device/etc/password": "1234" });
   const [checksum] = (await device.sh("cksum device/etc/password")).split(" ");
