@@ -37,6 +37,30 @@ NETWORK_PASSWORDS="(^[[:blank:]#]*|[[:blank:]{,.])[\"']?([a-z0-9-]*password(-has
 # shellcheck disable=SC2016 # The dollar signs are for sed.
 literal_commands() { sed -E ':join; /\\$/ { $!{ N; s/\\\n/ /; b join; }; }; s/([= ])"?\$(\(|[1-9]\>)/\1""/g'; }
 
+# Puts a YAML value from a later line behind its key. A comment behind a key is no value, so it gets a line of its own.
+joined_yaml() {
+  awk '
+    !NF || $1 ~ /^#/ { print; next }
+    { match($0, /^ */); indent = RLENGTH }
+    key != "" && indent > key_indent && $1 !~ /^[A-Za-z0-9_.-]+:$/ { print key, $0 }
+    { key = "" }
+    /^[^#]*:[ \t]+#/ { print substr($0, index($0, "#")); sub(/#.*/, "") }
+    /:[ \t]*$/ { key = $0; key_indent = indent }
+    { print }'
+}
+
+# searchable_text FILE NAME: prints the text in which the patterns look for values.
+searchable_text() {
+  plain_text_of "$1" | if is_script "$1"; then literal_commands; else
+    case $2 in
+      *.yaml | *.yml | */etc/cloud/* | */network-config) joined_yaml ;;
+      # Only wpa_supplicant takes ext:NAME for the name of a password that is stored elsewhere.
+      */wpa_supplicant*) sed 's/^\([[:blank:]#]*[a-z0-9_]*=\)ext:[^[:blank:]]*/\1""/' ;;
+      *) cat ;;
+    esac
+  fi
+}
+
 has_line() { grep -Eaiq -e "$1" "$work/text"; }
 
 # holds_secret FOLDER NAME
@@ -48,7 +72,7 @@ holds_secret() {
     # A key in DER, or a PKCS #12 file, begins with a sequence and a version. A certificate begins with two sequences.
     30[0-7]?02010[01]* | 3081??02010[01]* | 3082????02010[013]* | 3080020103*) return 0 ;;
   esac
-  plain_text_of "$1" | if is_script "$1"; then literal_commands; else cat; fi >"$work/text"
+  searchable_text "$1" "$2" >"$work/text"
   case $2 in
     */dropbear_*_host_key | */id_dropbear | */private-keys-v1.d/*) return 0 ;;
     */etc/apt/auth.conf | */etc/apt/auth.conf.d/*) ! has_line '\<password\>' || return 0 ;;
@@ -59,10 +83,11 @@ holds_secret() {
 $WIFI_PASSWORDS" || is_wireguard_key "$1" || { is_network_file "$2" && has_line "$NETWORK_PASSWORDS"; }
 }
 
-# "wg genkey" and "wg pubkey" write files that look the same, so the name decides.
+# "wg genkey" and "wg pubkey" write files that look the same, so the name decides. It must call the key public, and not
+# only begin like pub-wifi.key.
 is_wireguard_key() {
-  case ${1##*/} in *[Pp]ub*) return 1 ;; esac
-  [ "$(wc -c <"$1")" -le 100 ] && has_line "^$WIREGUARD_KEY\$"
+  [ "$(wc -c <"$1")" -le 100 ] && has_line "^$WIREGUARD_KEY\$" &&
+    ! printf '%s\n' "${1##*/}" | grep -Eiq 'pub(lic)?[-_]?key|(^|[^a-z])pub(lic)?(\.key|\.txt)?$'
 }
 
 is_network_file() {
