@@ -65,7 +65,8 @@ copy_files() {
       die "cannot use $folder/files/$name: settings may not replace this file, which install.sh writes"
   done
   mkdir -p -- "$tree"
-  cp -RP -- "$folder/files/." "$tree"
+  # The Rust cp of Debian 12 cannot copy FOLDER/. at all.
+  find "$folder/files/" -mindepth 1 -maxdepth 1 -exec cp -RP -t "$tree" -- {} +
   drop_backups
   check_secrets
   make_links
@@ -268,11 +269,19 @@ add_guard() {
   find "$tree" \( -path "$tree/DEBIAN" -o -path "$library" \) -prune -o ! -type d -printf '#path /%P\n' >>"$tree/DEBIAN/preinst"
 }
 
+# On a command line the last option wins, but in a file the other one is easily overlooked.
+refuse_both() {
+  ! { grep -qx -e "$1" "$library/grants" && grep -qx -e "$2" "$library/grants"; } ||
+    die "$folder/grants: $1 cannot be combined with $2; delete one of them"
+}
+
 add_grants() {
   words_of grants >"$library/grants"
   other=$(grep -e '^-' "$library/grants" | grep -Evx -e '--((allow-device|lowest-port|allow-port)(=.*)?|allow-exec|no-exec|(no-)?upgrade-trial)' | head -n 1)
   [ -z "$other" ] ||
     die "$folder/grants: $other is not --allow-device, --lowest-port, --allow-exec, --no-exec, --allow-port or --[no-]upgrade-trial"
+  refuse_both --allow-exec --no-exec
+  refuse_both --upgrade-trial --no-upgrade-trial
   # The postinst never fails, so a mistake must show here.
   problem=$(DPKG_ROOT=$tree sh "$library/configure.sh" plan_grants 2>&1) || die "$folder/grants: ${problem#install.sh: }"
 }

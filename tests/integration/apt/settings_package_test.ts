@@ -191,6 +191,8 @@ test("the build refuses a mistake in one line, and publishes nothing", async (sp
     ["grants", "--lowest-port 2000", "settings/grants: --lowest-port: must be a number from 0 to 1024"],
     ["grants", "--allow-device modem", "settings/grants: --allow-device: must be a class"],
     ["grants", "--uninstall", "settings/grants: --uninstall is not --allow-device"],
+    ["grants", "--no-upgrade-trial\n--upgrade-trial", "--upgrade-trial cannot be combined with --no-upgrade-trial"],
+    ["grants", "--no-exec\n--allow-exec", "settings/grants: --allow-exec cannot be combined with --no-exec"],
     ["debian-13-devices", "till-*", `"till-*" must be a device's name`],
     [
       "files/etc/apt/sources.list",
