@@ -105,6 +105,12 @@ export function reasonOfRun(
   return hasUnreachableSource ? "SourcesUnreachable" : "SourcesSkipped";
 }
 
+/** Why a system upgrade has skipped the fleet's own apt repository. */
+export interface SkippedRepository {
+  /** Whether the repository has refused access, as it does for a wrong login. */
+  readonly isRefused: boolean;
+}
+
 export interface LedgerRun {
   readonly attempt: SystemUpgradeAttempt;
   /** SHA-256 over the canonical JSON of `attempt`, as the updater received it. */
@@ -126,6 +132,8 @@ export interface LedgerRun {
   readonly skippedSources?: string | undefined;
   /** True if one of the skipped sources could not be reached. */
   readonly hasUnreachableSource?: boolean | undefined;
+  /** Set if the fleet's repository is among the skipped sources. */
+  readonly skippedRepository?: SkippedRepository | undefined;
   /** Why the fleet's latest settings are not installed. It does not change `phase` or `reason` in the ledger. */
   readonly missingSettings?: string | undefined;
   /**
@@ -197,6 +205,7 @@ const run = object({
   mayRemove: flag,
   skippedSources: optional(detail),
   hasUnreachableSource: optional(flag),
+  skippedRepository: optional(object({ isRefused: flag })),
   missingSettings: optional(detail),
   settingsRun: optional(object({ version: shortText, hasEnded: flag })),
   summary: systemUpgradeSummary,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { UpgradeFailure } from "../../contracts/updater/ledger.ts";
+import type { SkippedRepository, UpgradeFailure } from "../../contracts/updater/ledger.ts";
 import type { GuardRecord } from "./guard_record.ts";
 import type { Space } from "./space_rule.ts";
 import type { PackageVersion, UpgradePlan } from "./upgrade_plan.ts";
@@ -29,6 +29,8 @@ export interface SourceProblems {
   readonly skippedSources?: readonly string[];
   /** Whether one of the skipped sources could not be reached. */
   readonly hasUnreachableSource?: boolean;
+  /** Set if the fleet's repository is among the skipped sources. */
+  readonly skippedRepository?: SkippedRepository;
   /** Whether the device has no source at all. */
   readonly withoutSources?: boolean;
 }
@@ -47,8 +49,8 @@ export interface UpgradeScope {
    * cannot see the skipped source's packages.
    */
   readonly isPartial?: boolean;
-  /** The skipped sources, as the ledger lists them. A list that is too long ends with `…`. */
-  readonly skippedSources?: string;
+  /** Set if the refresh has skipped the fleet's repository. */
+  readonly skippedRepository?: SkippedRepository;
   /** The upgrade attempt's id. If the attempt has taken a snapshot, the patches use the apt sources in that. */
   readonly attemptId?: string;
   /**
@@ -127,12 +129,13 @@ export interface PackageManager {
   inspect(signal: AbortSignal, options?: { readonly waits?: boolean }): Promise<StepResult<PackageState>>;
   /**
    * Fetches the package index, and waits for its lock. Sources that are gone, refuse the device, cannot be trusted or
-   * stay unreachable are skipped, unless all are: no later step uses their packages. Any other problem fails the step.
+   * stay unreachable are skipped, and no later step uses their packages. Any other problem fails the step. So does the
+   * loss of all sources, unless the only one is the fleet's repository, and that is gone or refuses the device.
    */
   refresh(signal: AbortSignal): Promise<StepResult<SourceProblems>>;
   /** Says what {@link upgrade} would do. */
   simulate(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult<SimulatedUpgrade>>;
-  /** Fetches the archives. Those already downloaded are verified and kept. */
+  /** Fetches the archives. Those already downloaded are kept if they have the right size. */
   download(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult>;
   /** Configures packages that an interrupted upgrade left unpacked. {@link upgrade} retries any that fail. */
   configure(attemptId: string, signal: AbortSignal): Promise<StepResult>;

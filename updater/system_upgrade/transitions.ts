@@ -53,6 +53,7 @@ export interface RunMove extends
   > {
   readonly phase: SystemUpgradePhase;
   readonly hasUnreachableSource?: boolean | undefined;
+  readonly skippedRepository?: LedgerRun["skippedRepository"];
   readonly missingSettings?: string | undefined;
   readonly failure?: UpgradeFailure;
 }
@@ -78,10 +79,11 @@ const CONFIGURING: State = {
 };
 
 const REFRESHING: State = {
-  IndexRefreshed: ({ run }, { skippedSources = [], hasUnreachableSource, withoutSources }) => ({
+  IndexRefreshed: ({ run }, { skippedSources = [], hasUnreachableSource, skippedRepository, withoutSources }) => ({
     phase: "simulating",
     skippedSources: skippedSources.length === 0 ? undefined : bounded(skippedSources.join(", ")),
     hasUnreachableSource,
+    skippedRepository,
     summary: defined({ ...run.summary, withoutSources }),
   }),
   StepFailed: fail,
@@ -160,9 +162,11 @@ const REBOOTING: State = {
 const AT_REST: State = {};
 
 function stateOf(
-  { attempt: { attemptId }, phase, step, mayRemove, skippedSources, settingsRun }: LedgerRun,
+  { attempt: { attemptId }, phase, step, mayRemove, skippedSources, skippedRepository, settingsRun }: LedgerRun,
 ): { rows: State; effect?: SystemEffect } {
-  const scope = skippedSources === undefined ? { attemptId } : { attemptId, isPartial: true, skippedSources };
+  const scope = skippedSources === undefined
+    ? { attemptId }
+    : defined({ attemptId, isPartial: true, skippedRepository });
   const settings = settingsRun?.hasEnded === false ? { settingsVersion: settingsRun.version } : undefined;
   switch (step === "none" ? phase : step) {
     case "accepted":

@@ -215,7 +215,7 @@ const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>
   SourcesUnreachable: "check that the device can reach that source, or publish a package that removes the source",
   SourcesSkipped: "publish a package that corrects the source or its key, or fix /etc/apt/sources.list* on the device",
   SettingsNotInstalled:
-    "repair your apt repository if apt skipped it; otherwise correct Depends or Replaces, and build the settings again",
+    "if apt skipped your repository, repair it, or for 'access refused' run install.sh --apt-login-file FILE on the device; otherwise correct Depends or Replaces, and build the settings again",
   SettingsRejected: "correct the settings, and publish a new build",
   SettingsUndecided: "if no outage or power cut explains it, correct the settings, and publish a new build",
   PackagesUndecided: `if no outage or power cut explains it, ${PIN_OR_WAIT}`,

@@ -157,9 +157,8 @@ async function writeSettings(folder: string, versions: SettingsVersions): Promis
 /** Refreshes the index, which must skip one source, and returns the scope of the task's later steps. */
 async function refreshWithoutOne(apt: AptPackageManager): Promise<UpgradeScope> {
   const refreshed = await apt.refresh(NEVER);
-  const skipped = refreshed.ok && refreshed.value.skippedSources || [];
-  assertEquals(skipped.length, 1, JSON.stringify(refreshed));
-  return { isPartial: true, skippedSources: skipped.join() };
+  assert(refreshed.ok && refreshed.value.skippedSources?.length === 1, JSON.stringify(refreshed));
+  return defined({ isPartial: true, skippedRepository: refreshed.value.skippedRepository });
 }
 
 /** The versions that a run of apt would install. Null if apt refuses the run. */
@@ -264,3 +263,33 @@ testWithApt("a device that skips the fleet's repository may lack the latest sett
     assertMatch(missing ?? "none", expected, JSON.stringify(versions));
   }
 });
+
+const LOGIN_ADVICE = /; give the device its login with install.sh --apt-login-file FILE, or unsubscribe/;
+for (const [status, advice] of [[401, LOGIN_ADVICE], [403, LOGIN_ADVICE], [404, /; repair it, or/]] as const) {
+  testWithApt(`an only source that answers ${status} is never blamed for its signature`, async () => {
+    await using server = Deno.serve(
+      { hostname: "127.0.0.1", port: 0, onListen() {} },
+      () => new Response("no", { status }),
+    );
+    const url = `http://127.0.0.1:${server.addr.port}/closed`;
+    await askApt((folder) => writeSettings(folder, { installed: "1", fleet: "1" }), async (apt, folder) => {
+      await Deno.remove(`${folder}/etc/apt/sources.list`);
+      const source = `Types: deb\nURIs: ${url}/\nSuites: ./\n`;
+      await Deno.writeTextFile(`${folder}/etc/apt/sources.list.d/harmony-fleet.sources`, source);
+
+      const unsubscribed = await packageManagerIn(folder, new MemoryFileSystem()).refresh(NEVER);
+      assert(!unsubscribed.ok);
+      assertEquals(unsubscribed.failure.reason, "IndexRefreshFailed");
+      assertMatch(
+        unsubscribed.failure.error,
+        status === 404 ? /does not have a Release file/ : new RegExp(`: ${status} `),
+      );
+
+      const scope = await refreshWithoutOne(apt);
+      assertEquals(await plannedVersions(apt, scope), []);
+      const missing = await apt.missingSettings(NEVER, scope) ?? "";
+      assert(missing.startsWith(`apt skipped the fleet's repository ${url} ./;`), missing);
+      assertMatch(missing, advice);
+    });
+  });
+}

@@ -89,6 +89,7 @@ function fullest(): Ledger {
       mayRemove: true,
       skippedSources: long,
       hasUnreachableSource: true,
+      skippedRepository: { isRefused: false },
       missingSettings: long,
       settingsRun: { version: short, hasEnded: false },
       summary: {

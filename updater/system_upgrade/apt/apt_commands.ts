@@ -171,15 +171,6 @@ export const WITHOUT_PINS = ["-o", "Dir::Etc::Preferences=/dev/null", "-o", "Dir
 export const WITHOUT_INSTALLED = ["-o", "Dir::State::status=/dev/null", "-o", "Dir::Cache::pkgcache="];
 
 /**
- * Prints the path of each package list that the device has of the fleet's repository. Needs no lock.
- *
- * @param options The result of {@link onlySource} for that repository
- */
-export function fleetIndexCommand(options: readonly string[]): CommandWords {
-  return ["apt-get", "indextargets", "--format=$(FILENAME)", "Identifier: Packages", ...options];
-}
-
-/**
  * Prints the name of the fleet's repository, as {@link indexFilesCommand} does. Needs no lock.
  *
  * @param options The result of {@link onlySource} for that repository

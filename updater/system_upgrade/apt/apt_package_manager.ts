@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { defined } from "../../../contracts/core/defined.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
 import { type UpgradeFailure, upgradeFailure, upgradeUnit } from "../../../contracts/updater/ledger.ts";
@@ -211,14 +212,17 @@ export class AptPackageManager implements PackageManager {
     const hasUnreachableSource = [...problems.values()].includes("unreachable");
     if (problems.size === 0 || hasUnreachableSource && !isLastTry) return null;
     const targets = await command(indexFilesCommand(), APT_LOOK_TIMEOUT_MS, signal);
-    const skipped = targets.succeeded ? sourcesToSkip(problems, targets.stdout) : [];
+    const repository = await this.#fleet.repositoryName(signal);
+    const skipped = targets.succeeded ? sourcesToSkip(problems, targets.stdout, repository) : [];
     if (skipped.length === 0) return null;
     const paths = skipped.flatMap(({ indexFiles }) => indexFiles);
     const removal = await command(removeIndexFilesCommand(paths), APT_LOOK_TIMEOUT_MS, signal);
     if (!removal.succeeded) return null;
     const skippedSources = skipped.map(({ name, problem }) => `${name} (${problem})`);
     log.warn("apt sources skipped", { sources: skippedSources });
-    return { skippedSources, hasUnreachableSource };
+    const own = skipped.find(({ name }) => name === repository);
+    const skippedRepository = own && { isRefused: own.problem === "access refused" };
+    return defined({ skippedSources, hasUnreachableSource, skippedRepository });
   }
 
   missingSettings(signal: AbortSignal, scope?: UpgradeScope): Promise<string | undefined> {
@@ -342,8 +346,8 @@ export class AptPackageManager implements PackageManager {
     const unit = upgradeUnit(attemptId);
     const words = upgradeCommand(this.#lockTimeoutS, mayRemove, await this.#fleet.select(signal, change));
     const result = await this.#change("upgrade", attemptId, unit, words, signal);
-    // Delete the archives, which could fail the next upgrade's free-space check. Keep the unit's result file, because
-    // the ledger has not recorded the result yet.
+    // Delete the archives, even if a trial follows. apt checks only the size of a cached archive, so a damaged one would
+    // fail every later task. Keep the unit's result file, because the ledger has not recorded the result yet.
     if (!result.ok) await this.#clean("all", signal);
     return result;
   }

@@ -16,7 +16,6 @@ import {
   auditCommand,
   dependencyCheckCommand,
   FLEET_SOURCE,
-  fleetIndexCommand,
   fleetNameCommand,
   onlySource,
   type PackageSelection,
@@ -137,7 +136,15 @@ export class FleetPackages {
     const options = [...sources.ofSettings, ...WITHOUT_PINS, ...WITHOUT_INSTALLED];
     const { policy, error } = await this.#askAboutSettings(options, signal);
     if (policy !== undefined) return policy.candidate === version;
-    return error !== undefined || await this.#skippedRepository(sources, signal, scope) !== undefined;
+    return error !== undefined || scope.skippedRepository !== undefined;
+  }
+
+  /** The URI and suite of the fleet's repository. Undefined if the device is not subscribed, or apt cannot tell. */
+  async repositoryName(signal: AbortSignal, scope: UpgradeScope = {}): Promise<string | undefined> {
+    const { isSubscribed, ofSettings } = await this.#sources(signal, scope);
+    if (!isSubscribed) return undefined;
+    const { stdout } = await this.#options.command(fleetNameCommand(ofSettings), APT_LOOK_TIMEOUT_MS, signal);
+    return stdout.split("\n")[0]?.trim() || undefined;
   }
 
   /** See `PackageManager.missingSettings`. */
@@ -152,10 +159,14 @@ export class FleetPackages {
     const { policy, error } = await this.#askAboutSettings([...sources.ofSettings, ...WITHOUT_PINS], signal);
     if (error !== undefined) return bounded(`apt could not look up the latest settings: ${error}`);
     if (policy === undefined || policy.candidate === policy.installed) {
-      const skipped = await this.#skippedRepository(sources, signal, scope);
-      return skipped && bounded(
-        `apt skipped the fleet's repository ${skipped}; ` +
-          "repair it, or unsubscribe the device with install.sh --apt-repository none",
+      if (scope.skippedRepository === undefined) return undefined;
+      const name = await this.repositoryName(signal, scope);
+      const remedy = scope.skippedRepository.isRefused
+        ? "give the device its login with install.sh --apt-login-file FILE"
+        : "repair it";
+      return bounded(
+        `apt skipped the fleet's repository${name === undefined ? "" : ` ${name}`}; ` +
+          `${remedy}, or unsubscribe the device with install.sh --apt-repository none`,
       );
     }
     const selection = { ...await this.#selectSettings(policy.candidate, false, signal), options: sources.all };
@@ -201,18 +212,6 @@ export class FleetPackages {
     const run = await this.#query(policyCommand([SETTINGS_PACKAGE], options), signal);
     if (run.succeeded) return { policy: parsePolicies(run.stdout).get(SETTINGS_PACKAGE) };
     return { error: parseRefusal(wholeOutput(run)) || `${run.command} ${run.timedOut ? "timed out" : "failed"}` };
-  }
-
-  /** Returns the name of the fleet's repository if the task has skipped that repository. */
-  async #skippedRepository(sources: Sources, signal: AbortSignal, scope: UpgradeScope): Promise<string | undefined> {
-    const { skippedSources } = scope;
-    if (skippedSources === undefined || !sources.isSubscribed) return undefined;
-    const ask = (words: CommandWords) => this.#options.command(words, APT_LOOK_TIMEOUT_MS, signal);
-    const lists = await ask(fleetIndexCommand(sources.ofSettings));
-    if (!lists.succeeded || lists.stdout.trim() !== "") return undefined;
-    // apt keeps no package list of an empty repository either, so the name must be among the skipped ones.
-    const names = (await ask(fleetNameCommand(sources.ofSettings))).stdout.split("\n").map((line) => line.trim());
-    return names.find((name) => name !== "" && (skippedSources.includes(`${name} (`) || skippedSources.endsWith("…")));
   }
 
   /** apt fails a whole run if it is asked for a held package. */

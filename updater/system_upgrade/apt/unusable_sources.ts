@@ -78,6 +78,11 @@ function isLasting({ problem }: FailedFile): boolean {
   return problem !== "unreachable";
 }
 
+/** Whether the source's server has answered, but has given the device no index. */
+function isWithheld({ problem }: { readonly problem: SourceProblem }): boolean {
+  return problem === "access refused" || problem === "gone";
+}
+
 /** apt names a source either as `URI SUITE` or by the URL of its folder. This gives both the same form. */
 function folderOf(address: string): string {
   const [uri = "", suite = "/"] = address.replace(/\/\/[^/]*@/, "//").split(" ");
@@ -119,26 +124,37 @@ export function unusableSources(output: string): Map<string, SourceProblem> {
 }
 
 /**
- * Builds an error line for each file that apt could not reach, if apt's own errors would mislead. Otherwise returns an
+ * Builds an error line for each file that apt could not fetch, if apt's own errors would mislead. Otherwise returns an
  * empty list. apt misleads in two cases:
  * - One source is unreachable and another is permanently unusable. apt names only the second.
- * - A source answers with HTTP 503. apt calls it "not signed".
+ * - A source answers with an HTTP error, such as 401 or 503. apt calls it "not signed".
  */
 export function hiddenFetchErrors(output: string): string[] {
   const files = failedFiles(output);
-  const isMisleading = files.some(isLasting) ||
-    /^E: (?:Release file for .* is expired|Repository .* changed|The repository .* is not signed)/m.test(output);
+  const isCalledUnsigned = /^E: The repository .* is (?:not|no longer) signed/m.test(output);
+  const isMisleading = isCalledUnsigned || files.some(isLasting) ||
+    /^E: (?:Release file for .* is expired|Repository .* changed)/m.test(output);
   if (!isMisleading) return [];
-  return files.filter((one) => !isLasting(one)).map(({ file, cause }) => `E: Failed to fetch ${file}: ${cause}`);
+  const unreachable = files.filter((one) => !isLasting(one));
+  const hidden = unreachable.length === 0 && isCalledUnsigned ? files.filter(isWithheld) : unreachable;
+  return hidden.map(({ file, cause }) => `E: Failed to fetch ${file}: ${cause}`);
 }
 
 /**
- * Returns the apt sources to skip. The list is empty if skipping would leave no source. It is also empty if apt lists
- * no index files for an unusable source, because the caller must delete those files to skip the source.
+ * Returns the apt sources to skip. The list is empty if apt lists no index files for an unusable source, because the
+ * caller must delete those files to skip the source.
+ *
+ * It is also empty if skipping would leave no source, unless the only source is the fleet's repository, and that is gone
+ * or refuses access. The task then fails for its settings, as it does beside other sources.
  *
  * @param indexTargets The output of `indexFilesCommand`
+ * @param repository The name of the fleet's repository, if the device is subscribed
  */
-export function sourcesToSkip(problems: ReadonlyMap<string, SourceProblem>, indexTargets: string): SkippedSource[] {
+export function sourcesToSkip(
+  problems: ReadonlyMap<string, SourceProblem>,
+  indexTargets: string,
+  repository?: string,
+): SkippedSource[] {
   const targets = Array.from(
     indexTargets.matchAll(/^(\S+ \S*) (\/\S+)$/gm),
     ([, name = "", path = ""]) => ({ name, path }),
@@ -151,7 +167,9 @@ export function sourcesToSkip(problems: ReadonlyMap<string, SourceProblem>, inde
     if (name === undefined) return [];
     skipped.set(name, { name, problem, indexFiles: own.map(({ path }) => path) });
   }
-  return skipped.size < byFolder.size ? [...skipped.values()] : [];
+  const sources = [...skipped.values()];
+  const isOnlyRepository = sources.every((source) => source.name === repository && isWithheld(source));
+  return skipped.size < byFolder.size || isOnlyRepository ? sources : [];
 }
 
 /**
