@@ -97,7 +97,7 @@ export class UpgradingDevice {
       ...options,
       context: { packages, settings, trial, host: this.#host(), fallback: NO_FALLBACK },
       boot: { bootId: `boot-${this.boots}`, kernel: "6.1" },
-      clock: { nowMs: () => LEDGER_START_MS, monotonicMs: () => this.elapsedMs },
+      clock: { nowMs: () => LEDGER_START_MS + this.elapsedMs, monotonicMs: () => this.elapsedMs },
       deviceId: sampleSystemAttempt().deviceId,
       lock: new Mutex(),
       agentSide: () => ({ active: false, quarantined: false }),

@@ -9,7 +9,7 @@
 import { decodeBytes, flag, list, object, oneOfOr, optional } from "../../contracts/core/codec.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
-import { detail, uuid } from "../../contracts/core/formats.ts";
+import { detail, instant, uuid } from "../../contracts/core/formats.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import { isUpgrading, type Ledger, LEDGER_ENTRIES_MAX, type LedgerRun } from "../../contracts/updater/ledger.ts";
@@ -31,6 +31,7 @@ import {
   type TrialResult,
   withHoldDelay,
   withTrialResult,
+  withVerdictTime,
 } from "./trial_result.ts";
 
 /**
@@ -42,10 +43,10 @@ export const VERDICT_WAIT_MS = 90 * 60_000;
 /** The wait during a long trial, in ms. Each of the four rounds of checks may take 50 minutes more. */
 export const LONG_VERDICT_WAIT_MS = VERDICT_WAIT_MS + 4 * 50 * 60_000;
 
-/** JSON needs up to six bytes for a character, and an entry's other fields are far shorter than its error. */
+/** JSON needs up to six bytes for a character, and an entry's other fields and time are far shorter than its error. */
 const FILE_MAX_BYTES = LEDGER_ENTRIES_MAX * 7 * DETAIL_MAX_CHARS;
 
-const storedFailures = object({
+const storedVerdicts = object({
   failures: list(
     object({
       attemptId: uuid,
@@ -55,6 +56,7 @@ const storedFailures = object({
     }),
     LEDGER_ENTRIES_MAX,
   ),
+  times: optional(list(object({ attemptId: uuid, at: instant }), LEDGER_ENTRIES_MAX)),
 });
 
 /** The part of the updater's state that describes the trials. */
@@ -65,7 +67,7 @@ interface GuardVerdictsOptions {
   readonly trial?: TrialVerdicts | undefined;
   readonly fs: FileSystem;
   readonly paths: Pick<ManagedPaths, "stateDirectory">;
-  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly clock: Pick<Clock, "monotonicMs" | "nowMs">;
   readonly log: Logger;
 }
 
@@ -75,6 +77,10 @@ export class GuardVerdicts {
   readonly #refreshes = new Mutex();
   /** The upgrades that have failed because of a verdict, by attempt id. */
   readonly #failures = new Map<string, TrialFailure>();
+  /** When each upgrade has got its verdict, by attempt id. The ledger has only the boot that began the trial. */
+  readonly #times = new Map<string, string>();
+  /** The id of the attempt that was waiting for a verdict at the last refresh. */
+  #waitingId: string | undefined;
   /** The record of the settings' guard. */
   #record: GuardRecord | null = null;
   /** Since when a guard has owed a verdict, by the monotonic clock. */
@@ -95,7 +101,7 @@ export class GuardVerdicts {
     return verdicts;
   }
 
-  /** Reads the guards' records, and stores the verdict on the ledger's latest upgrade once that is a failure. */
+  /** Reads the guards' records, and stores the verdict on the ledger's latest upgrade once it has one. */
   refresh(ledger: Ledger): Promise<void> {
     return this.#refreshes.runExclusive(async () => {
       const { clock, settings, trial } = this.#options;
@@ -113,8 +119,14 @@ export class GuardVerdicts {
       const attemptId = ledger.run?.attempt.attemptId;
       if (attemptId === undefined || this.#failures.has(attemptId)) return;
       const result = this.#resultOf(attemptId, ledger);
-      if (result.kind !== "failed") return;
-      this.#failures.set(attemptId, defined({ reason: result.reason, error: result.error, isUndone: result.isUndone }));
+      const hasWaited = this.#waitingId === attemptId;
+      this.#waitingId = result.kind === "waiting" ? attemptId : undefined;
+      if (result.kind === "waiting" || result.kind === "unchanged" && !hasWaited) return;
+      if (result.kind === "failed") {
+        const { error, isUndone, reason } = result;
+        this.#failures.set(attemptId, defined({ reason, error, isUndone }));
+      }
+      this.#times.set(attemptId, new Date(clock.nowMs()).toISOString());
       await this.#store(attemptId, ledger).catch((error) => this.#logFailure("verdict on upgrade not stored", error));
     });
   }
@@ -135,7 +147,8 @@ export class GuardVerdicts {
 
   /** Corrects the status of any upgrade in the ledger, by what the last {@link refresh} has found. */
   correct(status: SystemUpgradeStatus, ledger: Ledger): SystemUpgradeStatus {
-    return withTrialResult(status, this.#resultOf(status.attemptId, ledger));
+    const { attemptId } = status;
+    return withTrialResult(withVerdictTime(status, this.#times.get(attemptId)), this.#resultOf(attemptId, ledger));
   }
 
   #resultOf(attemptId: string, { run }: Ledger): TrialResult {
@@ -170,17 +183,20 @@ export class GuardVerdicts {
   async #load(): Promise<void> {
     const bytes = await this.#options.fs.readFile(this.#path, FILE_MAX_BYTES);
     if (bytes === null) return;
-    for (const { attemptId, ...failure } of decodeBytes(storedFailures, bytes, FILE_MAX_BYTES).failures) {
-      this.#failures.set(attemptId, failure);
-    }
+    const { failures, times = [] } = decodeBytes(storedVerdicts, bytes, FILE_MAX_BYTES);
+    for (const { attemptId, ...failure } of failures) this.#failures.set(attemptId, failure);
+    for (const { attemptId, at } of times) this.#times.set(attemptId, at);
   }
 
-  /** Stores the failures of the upgrades that the ledger still knows. */
+  /** Stores the verdicts on the upgrades that the ledger still knows. */
   async #store(latestId: string, { entries }: Ledger): Promise<void> {
     const known = new Set([latestId, ...entries.map(({ attemptId }) => attemptId)]);
-    for (const attemptId of this.#failures.keys()) if (!known.has(attemptId)) this.#failures.delete(attemptId);
+    for (const stored of [this.#failures, this.#times]) {
+      for (const attemptId of stored.keys()) if (!known.has(attemptId)) stored.delete(attemptId);
+    }
     const failures = Array.from(this.#failures, ([attemptId, failure]) => ({ attemptId, ...failure }));
-    const bytes = new TextEncoder().encode(JSON.stringify({ failures }));
+    const times = Array.from(this.#times, ([attemptId, at]) => ({ attemptId, at }));
+    const bytes = new TextEncoder().encode(JSON.stringify({ failures, times }));
     await replaceFile(this.#options.fs, this.#path, bytes, { mode: 0o600 });
   }
 

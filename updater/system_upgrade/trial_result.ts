@@ -65,6 +65,13 @@ export function withHoldDelay(result: TrialResult, delays: readonly HoldDelay[])
   return { ...result, detail: bounded(detail) };
 }
 
+/** Moves the end of a system upgrade to the time of its verdict. A clock that has gone back moves nothing. */
+export function withVerdictTime(status: SystemUpgradeStatus, at: string | undefined): SystemUpgradeStatus {
+  if (at === undefined || Date.parse(at) <= Date.parse(status.updatedAt)) return status;
+  const transitions = status.transitions.map((one, index, all) => index === all.length - 1 ? { ...one, at } : one);
+  return { ...status, updatedAt: at, completedAt: at, transitions };
+}
+
 /** Corrects the status of a system upgrade that the ledger has recorded as ended. */
 export function withTrialResult(status: SystemUpgradeStatus, result: TrialResult): SystemUpgradeStatus {
   const earlier = status.transitions.slice(0, -1);

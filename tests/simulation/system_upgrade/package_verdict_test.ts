@@ -187,3 +187,18 @@ Deno.test("a canary does not pass because it has once skipped the source of its 
   assertEquals([await device.task(), device.packages], ["PackagesRejected", "other=2"]);
   assertEquals([await device.task(), await device.report()], ["SourcesSkipped", {}]);
 });
+
+for (const end of ["passes", "fails"] as const) {
+  Deno.test(`a task whose trial ${end} ends at the verdict, also for a restarted updater`, async () => {
+    const device = await UpgradingDevice.create({ good: "2" });
+    await device.upgrade();
+    device.elapsedMs = 150_000;
+    await device.guard.endTrial(end);
+    await device.ask();
+    device.elapsedMs = 900_000;
+    await device.startUpdater();
+    const { completedAt, startedAt = "", transitions, updatedAt } = device.updater.status ?? {};
+    const verdictAt = new Date(Date.parse(startedAt) + 150_000).toISOString();
+    assertEquals([completedAt, updatedAt, transitions?.at(-1)?.at], Array(3).fill(verdictAt));
+  });
+}
