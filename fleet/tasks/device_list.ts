@@ -100,19 +100,20 @@ export function taskDeviceColumns<T extends TaskDevice>(liveness: Column<T>[], n
     { title: "SINCE", optional: 2, cell: ({ status }) => ageOf(reportedValue(status)?.updatedAt, nowMs) },
     { title: "PACKAGES", optional: 5, cell: ({ status }) => packageCounts(reportedValue(status)?.summary) },
     {
-      title: "ERROR",
+      title: "DETAIL",
       cuttable: true,
-      cell: ({ status }) => status.kind === "unreadable" ? status.problem : errorOrRisk(reportedValue(status)),
+      cell: ({ status }) => status.kind === "unreadable" ? status.problem : detailOf(reportedValue(status)),
     },
   ];
 }
 
 /**
- * Returns a device's error. If an unfinished upgrade has no error, returns the updater's warning that the device might
- * not boot (`bootRisk`), if any. That warning may explain why a device never comes back.
+ * Returns a device's error, or else its detail, such as that the packages are on trial. An unfinished upgrade adds the
+ * updater's warning that the device might not boot (`bootRisk`), which may explain why a device never comes back.
  */
-function errorOrRisk({ error, completedAt, summary }: Partial<SystemUpgradeStatus> = {}): string | undefined {
-  return error ?? (completedAt === undefined && summary?.bootRisk ? `boot risk: ${summary.bootRisk}` : undefined);
+function detailOf({ completedAt, detail, error, summary }: Partial<SystemUpgradeStatus> = {}): string | undefined {
+  const risk = completedAt === undefined && summary?.bootRisk && `boot risk: ${summary.bootRisk}`;
+  return error ?? ([detail, risk].filter(Boolean).join("; ") || undefined);
 }
 
 /** Counts the packages that were upgraded, removed and kept back, such as `41, -1, 2 kept`. */
