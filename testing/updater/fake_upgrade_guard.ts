@@ -5,6 +5,7 @@
  */
 import { SETTINGS_PACKAGE } from "../../contracts/devices/settings.ts";
 import type { TrialObstacleReason } from "../../contracts/devices/upgrade_trial.ts";
+import { LASTING_OBSTACLES } from "../../updater/system_upgrade/trial/trial_history.ts";
 import {
   type AgentStart,
   parseUpgradeRecord,
@@ -12,6 +13,7 @@ import {
   type UpgradeGuard,
   type UpgradeRecord,
 } from "../../updater/system_upgrade/trial/upgrade_guard.ts";
+import type { Obstacle } from "../../updater/system_upgrade/trial_port.ts";
 import { type PackageVersion, without } from "../../updater/system_upgrade/upgrade_plan.ts";
 
 /** The packages of a system at one time, and the way back to them. */
@@ -54,6 +56,11 @@ export class FakeUpgradeGuard implements UpgradeGuard {
 
   read(): Promise<UpgradeRecord | null> {
     return Promise.resolve(this.record);
+  }
+
+  findLastingObstacle(): Promise<Obstacle | undefined> {
+    const reason = LASTING_OBSTACLES.find((lasting) => lasting === this.obstacle);
+    return Promise.resolve(reason && { reason, detail: "a test says so" });
   }
 
   readAgentStart(): Promise<AgentStart> {

@@ -2,8 +2,8 @@
 # The guard of a system upgrade. It keeps the system before dpkg runs, puts the new one on trial at the next boot, and goes
 # back if that cuts the device off (docs/design/system-upgrades.md#the-trial-of-packages).
 #
-# The updater carries this script, joined with its parts, and runs "keep TASK [long]", "finish" and "drop". The script copies
-# itself to $UPGRADE_GUARD, which no settings package touches, and systemd runs "guard.sh watch" from there.
+# The updater carries this script, joined with its parts, and runs "keep TASK [long]", "finish", "drop" and "obstacle". The script
+# copies itself to $UPGRADE_GUARD, which no settings package touches, and systemd runs "guard.sh watch" from there.
 # dpkg runs "guard.sh note pre" and "note post" while a system is kept.
 #
 # shellcheck source-path=SCRIPTDIR disable=SC2034,SC2119,SC2120 # The guard uses only a part of the installer's files.
@@ -162,11 +162,12 @@ case ${1:-}:$# in
     watch
     ;;
   keep:2 | keep:3) keep "$2" "${3:-}" ;;
+  obstacle:1) print_lasting_obstacle ;;
   note:2) note_around_dpkg "$2" ;;
   finish:1 | drop:1)
     [ -d "$root$UPGRADE_GUARD" ] || exit 0
     lock_and_read
     "$1"
     ;;
-  *) echo 'usage: guard.sh watch | keep TASK [long] | finish | drop | note pre|post' >&2 && exit "$EXIT_USAGE" ;;
+  *) echo 'usage: guard.sh watch | keep TASK [long] | finish | drop | obstacle | note pre|post' >&2 && exit "$EXIT_USAGE" ;;
 esac

@@ -12,19 +12,37 @@ set_obstacle() {
   say "cannot undo this upgrade: $cause"
 }
 
-find_obstacle() {
+# Finds an obstacle that comes from how the device is built. Removing any other obstacle would not help such a device.
+find_lasting_obstacle() {
   if is_raspberry_pi && ! has_boot_partition; then
     set_obstacle RaspberryPi 'the boot partition of this Raspberry Pi is /boot, which a rollback would have to rewrite'
   elif boots_copy_of_kernel; then
     set_obstacle KernelOutsideBoot 'the boot loader has its own copy of the kernel, which a rollback would leave in place'
-  elif ask_settings are_new_settings_in_place; then
+  elif ! can_swap >"$work/why-not"; then
+    set_obstacle UsrNotSwappable "$(cat "$work/why-not")"
+  fi
+}
+
+# Prints a lasting obstacle as the fields of a record, and keeps nothing.
+print_lasting_obstacle() {
+  find_lasting_obstacle >&2
+  for folder in "$root$KEPT" "$KEPT_DATABASE"; do
+    rmdir -- "$folder/one" "$folder/other" "$folder" 2>/dev/null || true
+  done
+  [ -z "$obstacle" ] || printf 'obstacle=%s\ncause=%s\n' "$obstacle" "$cause"
+}
+
+find_obstacle() {
+  find_lasting_obstacle
+  [ -z "$obstacle" ] || return 0
+  if ask_settings are_new_settings_in_place; then
     set_obstacle GuardFailed 'the settings of an earlier task have not had their trial yet'
   elif unfinished_packages | grep -Eqx "$BOOT_PACKAGES"; then
     set_obstacle GuardFailed 'an earlier upgrade has left the system unfinished, so it may not boot'
   elif ! has_room_to_keep; then
     set_obstacle TooLittleSpace 'the root file system has too little space or too few inodes for the kept system'
-  elif ! can_swap >"$work/why-not"; then
-    set_obstacle UsrNotSwappable "$(cat "$work/why-not")"
+  elif [ ! -d "$root$KEPT/other" ] || [ ! -d "$KEPT_DATABASE/other" ]; then
+    set_obstacle GuardFailed 'the folders for the kept system cannot be created'
   fi
 }
 
@@ -55,7 +73,7 @@ boots_copy_of_kernel() {
 # is_mounted_on PATTERN [TYPE]
 is_mounted_on() { grep -Eqs "^[^ ]* ($1) ${2:-}" "$root/proc/self/mounts"; }
 
-# Prints what is wrong when it fails. Otherwise it leaves the two empty folders for the kept system.
+# Prints what is wrong when it fails. Otherwise it leaves the two empty folders for the kept system, if the disk has room.
 can_swap() {
   [ -L "$root/lib" ] || { echo '/lib is not a link to /usr/lib' && return 1; }
   ! is_mounted_on / overlay || { echo 'the root file system is an overlay' && return 1; }
@@ -64,11 +82,15 @@ can_swap() {
     is_folder "$root$folder" || { echo "$folder is a link" && return 1; }
   done
   for folder in "$root$KEPT" "$KEPT_DATABASE"; do
-    can_exchange_in "$folder" || { echo 'the file system cannot swap two folders at once' && return 1; }
+    # A full disk says nothing about the file system.
+    make_pair_in "$folder" || continue
+    exchange "$folder/one" "$folder/other" || { echo 'the file system cannot swap two folders at once' && return 1; }
   done
 }
 
-can_exchange_in() { install -d -m 700 -- "$1" "$1/one" "$1/other" && exchange "$1/one" "$1/other"; }
+make_pair_in() { install -d -m 700 -- "$1" "$1/one" "$1/other"; }
+
+can_exchange_in() { make_pair_in "$1" && exchange "$1/one" "$1/other"; }
 
 # Each folder of /usr and each copy takes space at once. Each file of /usr takes a second inode if dpkg replaces it.
 has_room_to_keep() {

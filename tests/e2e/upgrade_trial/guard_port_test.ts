@@ -20,8 +20,8 @@ async function summaryOf(guard: UpgradeGuard): Promise<string> {
 test("the real guard and its fake keep, finish, undo and drop alike", async (device, space) => {
   const root = `${space.folder}/device`;
   const command: UnitCommand = async (words) => {
-    const { code, err } = await space.run(...words);
-    return { command: words[0], stdout: "", lines: [err], succeeded: code === 0 };
+    const { code, err, out } = await space.run(...words);
+    return { command: words[0], stdout: out, lines: [err], succeeded: code === 0 };
   };
   const real = new ScriptGuard({ fs: osFileSystem, log: silentLogger, command, script: upgradeGuardScript, root });
   const fake = new FakeUpgradeGuard(() => {
@@ -37,7 +37,13 @@ test("the real guard and its fake keep, finish, undo and drop alike", async (dev
   const finish = (guard: UpgradeGuard) => guard.finish(signal);
   const keep = (task: string) => (guard: UpgradeGuard) => guard.keep(task, signal);
 
+  const assertLasting = async (expected: string | undefined) => {
+    for (const guard of [real, fake]) assertEquals((await guard.findLastingObstacle(signal))?.reason, expected);
+    assertEquals(device.leftovers, []);
+  };
+
   await assertBoth(finish, "");
+  await assertLasting(undefined);
   await assertBoth(keep("a"), "a installed");
   await assertBoth(finish, "a accepted");
 
@@ -68,6 +74,7 @@ test("the real guard and its fake keep, finish, undo and drop alike", async (dev
   space.write({ "device/boot/config.txt": "" });
   fake.obstacle = "RaspberryPi";
   await assertBoth(keep("e"), "e accepted RaspberryPi");
+  await assertLasting("RaspberryPi");
 
   space.remove("device/fails");
   space.write({ "device/boot/firmware/config.txt": "" });

@@ -176,7 +176,10 @@ test("a device that cannot have a trial says why, and keeps nothing", async (dev
   ] as const;
   for (const [path, text, expected] of obstacles) {
     space.write({ [`device/${path}`]: text });
-    await assertObstacle(expected);
+    for (const freeSpace of ["1000000 100000 50000", "65536 100000 50000"]) {
+      space.powerOn({ freeSpace });
+      await assertObstacle(expected);
+    }
     space.remove(`device/${path}`);
   }
   for (const freeSpace of ["65536 100000 50000", "1000000 100000 10"]) {

@@ -1,5 +1,6 @@
 /** How a device that connects late after a boot gets its patches, and when it has the usual trial again. */
 import { assertEquals } from "@std/assert";
+import { SETTINGS_PACKAGE } from "../../../contracts/devices/settings.ts";
 import type { TrialEnd } from "../../../testing/updater/fake_upgrade_guard.ts";
 import { UpgradingDevice } from "../../../testing/updater/upgrading_device.ts";
 import { LONG_VERDICT_WAIT_MS } from "../../../updater/system_upgrade/guard_verdicts.ts";
@@ -115,4 +116,21 @@ Deno.test("the updater waits longer for the verdict of a long trial", async () =
   assertEquals([await device.ask(), await device.ask(3)], ["rebooting", "E_BUSY"]);
   device.elapsedMs++;
   assertEquals(await device.ask(), "PackagesUndecided");
+});
+
+Deno.test("only a trial that has passed resets the count of rollbacks, and none that was dropped", async () => {
+  const stories: [string, (device: UpgradingDevice) => unknown, TrialEnd, string][] = [
+    ["a pass", () => {}, "passes", "long"],
+    ["a rollback that cannot be made", () => {}, "stuck", "skipped"],
+    ["a changed boot partition", (device) => device.guard.bootPackages = ["good"], "passes", "skipped"],
+    ["only new settings", (device) => device.offered = { [SETTINGS_PACKAGE]: "7" }, "passes", "skipped"],
+  ];
+  for (const [story, prepare, end, expected] of stories) {
+    const device = await after("outage");
+    prepare(device);
+    await device.task(end);
+    device.offered = { other: "2" };
+    await device.task("outage");
+    assertEquals(await nextTrial(device), expected, story);
+  }
 });

@@ -72,3 +72,12 @@ Deno.test("a device whose trial is only a default still reports the versions tha
   device.guard.obstacle = "UsrNotSwappable";
   assertEquals([await device.task(), (await device.report())?.undone?.packages], ["PackagesHeldBack", ["bad=2"]]);
 });
+
+Deno.test("a lack of space does not hide that a device can never have a trial", async () => {
+  for (const [setting, expected] of [["default", undefined], ["requested", "UsrNotSwappable"]] as const) {
+    const device = await UpgradingDevice.create({ good: "2" });
+    device.rootFreeMib = 306;
+    Object.assign(device.guard, { setting, obstacle: "UsrNotSwappable" });
+    assertEquals([await device.task(), (await device.report())?.obstacle?.reason], ["Upgraded", expected]);
+  }
+});

@@ -36,6 +36,7 @@ const trialHistory: Decoder<TrialHistory> = object({
     trial: oneOfOr(["off", "on", "obstructed"], "obstructed"),
     awaitsCheck: optional(flag),
     awaitsTrial: optional(flag),
+    upgradeBootId: optional(shortText),
     outcome: optional(oneOfOr(["undone", "overdue"], "undone")),
     heldBack: versionList,
     substitutes: versionList,

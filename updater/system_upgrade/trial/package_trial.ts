@@ -14,7 +14,7 @@ import type { TrialResult } from "../trial_result.ts";
 import type { PackageVersion } from "../upgrade_plan.ts";
 import { HistoryStore, type HistoryStoreOptions } from "./history_store.ts";
 import {
-  hasJustPassed,
+  isJustAccepted,
   judgePackages,
   reportFor,
   withChoice,
@@ -108,7 +108,7 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
       this.#setting = await guard.readSetting();
       this.#record = await guard.read();
       // After a rollback, the downloads stay for the next task.
-      if (hasJustPassed(this.#store.history, this.#record)) await packages.tidy(NO_ABORT);
+      if (isJustAccepted(this.#store.history, this.#record)) await packages.tidy(NO_ABORT);
       await this.#store.update((history) => withVerdict(history, this.#record));
       await this.#noteAgentStart();
     });
@@ -174,9 +174,10 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
     if (task !== undefined && await this.isSystemKept()) await this.#options.guard.keep(task.attemptId, signal);
   }
 
-  async giveUp({ reason, detail }: Obstacle, signal: AbortSignal): Promise<void> {
+  async giveUp(met: Obstacle, signal: AbortSignal): Promise<void> {
     // The obstacle is stored first. Otherwise a restarted updater could keep a system that has passed no trial.
     if (this.hasTrial) {
+      const { reason, detail } = await this.#lastingBehind(met, signal) ?? met;
       const obstacle = { reason, detail: trialText(detail) };
       this.#options.log.warn("system upgrade runs without a trial", obstacle);
       await this.#store.update((history) => withTaskChange({ ...history, obstacle }, { trial: "obstructed" }));
@@ -186,7 +187,8 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
 
   async noteUpgraded(): Promise<void> {
     if (await this.isSystemKept()) {
-      await this.#store.update((history) => withTaskChange(history, { awaitsTrial: true }));
+      const change = defined({ awaitsTrial: true, upgradeBootId: this.#record?.bootId || undefined });
+      await this.#store.update((history) => withTaskChange(history, change));
     }
   }
 
@@ -210,6 +212,12 @@ export class PackageTrial implements TrialSteps, TrialVerdicts {
 
   flush(): Promise<void> {
     return this.#store.flush();
+  }
+
+  /** The updater checks the space before it asks the guard, so a device may be short of space that would not help. */
+  async #lastingBehind({ reason }: Obstacle, signal: AbortSignal): Promise<Obstacle | undefined> {
+    if (reason !== "TooLittleSpace" || await this.isSystemKept()) return undefined;
+    return await this.#options.guard.findLastingObstacle(signal);
   }
 
   async #noteAgentStart(): Promise<void> {

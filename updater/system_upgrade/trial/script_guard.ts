@@ -9,6 +9,7 @@ import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { UnitCommand } from "../ports.ts";
+import type { Obstacle } from "../trial_port.ts";
 import {
   type AgentStart,
   parseBrought,
@@ -87,8 +88,13 @@ export class ScriptGuard implements UpgradeGuard {
     return bootId === undefined ? undefined : { bootId, readySeconds: (Number(agentUs) - Number(systemdUs)) / 1e6 };
   }
 
-  keep(attemptId: string, signal: AbortSignal, isLong = false): Promise<string | undefined> {
-    return this.#run(["keep", attemptId, ...isLong ? ["long"] : []], signal);
+  async findLastingObstacle(signal: AbortSignal): Promise<Obstacle | undefined> {
+    const { stdout = "" } = await this.#run(["obstacle"], signal);
+    return parseUpgradeRecord(stdout).obstacle;
+  }
+
+  async keep(attemptId: string, signal: AbortSignal, isLong = false): Promise<string | undefined> {
+    return (await this.#run(["keep", attemptId, ...isLong ? ["long"] : []], signal)).error;
   }
 
   async finish(signal: AbortSignal): Promise<void> {
@@ -110,12 +116,12 @@ export class ScriptGuard implements UpgradeGuard {
     return bytes === null ? undefined : new TextDecoder().decode(bytes);
   }
 
-  /** Runs a command of the guard, and returns what went wrong. */
-  async #run(args: readonly string[], signal: AbortSignal): Promise<string | undefined> {
+  /** Runs a command of the guard, and returns its output or what went wrong. */
+  async #run(args: readonly string[], signal: AbortSignal): Promise<{ stdout?: string; error?: string }> {
     const { command, fs, log, script } = this.#options;
     const failed = (error: string) => {
       log.warn("upgrade guard failed", { command: args.join(" "), error });
-      return error;
+      return { error };
     };
     // The script lies in memory, so that the guard can drop a kept system from a full disk.
     const path = `${managedPaths(this.#root).runDirectory}/upgrade-guard.sh`;
@@ -126,7 +132,7 @@ export class ScriptGuard implements UpgradeGuard {
       return failed(errorText(error));
     }
     const run = await command(["sh", path, ...args], COMMAND_TIMEOUT_MS, signal);
-    if (run.succeeded) return undefined;
+    if (run.succeeded) return { stdout: run.stdout };
     return failed(run.timedOut ? "the guard timed out" : run.lines.at(-1) ?? "the guard failed without a message");
   }
 }

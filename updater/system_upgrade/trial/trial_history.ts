@@ -24,6 +24,8 @@ export interface TrialTask extends PlanDifference {
   readonly awaitsCheck?: boolean;
   /** True if dpkg has completed the upgrade while a system was kept, and the guard has not accepted the upgrade. */
   readonly awaitsTrial?: boolean;
+  /** The boot in which dpkg has completed that upgrade. Only a later boot can pass the trial. */
+  readonly upgradeBootId?: string;
   /** Set if the guard has undone the task, or has taken too long. */
   readonly outcome?: "undone" | "overdue";
 }
@@ -49,7 +51,11 @@ export interface TrialHistory {
 export const EMPTY_HISTORY: TrialHistory = { versions: [] };
 
 /** The obstacles that come from how a device is built, and so stay. */
-const LASTING_OBSTACLES: readonly TrialObstacleReason[] = ["RaspberryPi", "KernelOutsideBoot", "UsrNotSwappable"];
+export const LASTING_OBSTACLES: readonly TrialObstacleReason[] = [
+  "RaspberryPi",
+  "KernelOutsideBoot",
+  "UsrNotSwappable",
+];
 
 const UNKNOWN_CAUSE = "a check failed";
 
@@ -75,9 +81,14 @@ export function withLateness(
   return lateness === history.lateness ? history : defined({ ...history, lateness });
 }
 
-/** Whether the guard has accepted the latest task's upgrade, and the history does not know that yet. */
-export function hasJustPassed({ task }: TrialHistory, record: UpgradeRecord | null): boolean {
+/** Whether the latest task's upgrade stays, with or without a trial, and the history does not know that yet. */
+export function isJustAccepted({ task }: TrialHistory, record: UpgradeRecord | null): boolean {
   return task?.awaitsTrial === true && record?.verdict === "accepted";
+}
+
+/** Whether an accepted upgrade has passed its checks. The guard also accepts one whose kept system it has dropped. */
+function hasPassed({ task }: TrialHistory, record: UpgradeRecord | null): boolean {
+  return record?.obstacle === undefined && record?.bootId !== task?.upgradeBootId;
 }
 
 /**
@@ -85,8 +96,9 @@ export function hasJustPassed({ task }: TrialHistory, record: UpgradeRecord | nu
  * names an earlier one, because it has undone every task since the system was kept.
  */
 export function withVerdict(history: TrialHistory, record: UpgradeRecord | null): TrialHistory {
-  if (hasJustPassed(history, record)) {
-    return withVerdict(withTaskChange(withLateness(history, afterPass), { awaitsTrial: false }), record);
+  if (isJustAccepted(history, record)) {
+    const counted = hasPassed(history, record) ? withLateness(history, afterPass) : history;
+    return withVerdict(withTaskChange(counted, { awaitsTrial: false }), record);
   }
   const hasPassedCheck = history.task?.awaitsCheck && record?.verdict === "installed";
   if (hasPassedCheck) return withTaskChange(history, { awaitsCheck: false });

@@ -65,6 +65,8 @@ export interface UpgradeGuard {
   isRaspberryPi(): Promise<boolean>;
   /** Reads the guard's record. Null if the guard has never run. */
   read(): Promise<UpgradeRecord | null>;
+  /** Finds an obstacle that comes from how the device is built. Undefined if there is none, or the guard has failed. */
+  findLastingObstacle(signal: AbortSignal): Promise<Obstacle | undefined>;
   /** Undefined until the agent has become ready in this boot, and if systemd cannot tell. */
   readAgentStart(signal: AbortSignal): Promise<AgentStart | undefined>;
   /**
