@@ -210,6 +210,13 @@ Deno.test("a run's result tells that a skipped source was unreachable, or that t
   assertEquals([run?.reason, run?.summary.withoutSources], ["NothingToDo", true]);
 });
 
+Deno.test("the later steps learn from the stored ledger that the fleet's repository was skipped", () => {
+  const skippedRepository = { isRefused: true };
+  const { ledger } = fromRefresh({ kind: "IndexRefreshed", skippedSources: [SKIPPED_SOURCE], skippedRepository });
+  const { effect } = recoverRun(ledger, { bootId: ledger.run?.bootId ?? "", kernel: "6.1" }, LATER_MS);
+  assertEquals(effect?.kind === "SimulateUpgrade" && effect.skippedRepository, skippedRepository);
+});
+
 const SETTINGS_RUN: SystemEvent[] = [{ kind: "IndexRefreshed" }, SETTINGS_SIMULATED, { kind: "PackagesDownloaded" }];
 
 Deno.test("patches that fail after the settings' run keep their reason, whether or not the reboot for the trial works", () => {
