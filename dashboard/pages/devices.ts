@@ -9,6 +9,7 @@ import { usuallyBackByMs } from "../../fleet/liveness/absences.ts";
 import { withPackageColumn } from "../../fleet/devices/listing/packages.ts";
 import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/listing/patching.ts";
 import { DEVICE_STATES, deviceStateAt } from "../../fleet/devices/health/device_state.ts";
+import { isOnHold } from "../../fleet/devices/holds.ts";
 import { deviceSearch } from "../../fleet/devices/listing/search.ts";
 import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
 import { age, joined, withDetail } from "../../fleet/display/format.ts";
@@ -51,6 +52,10 @@ export const AGENT_STATES: readonly (readonly [state: AgentState, text: string, 
   ["noRelease", "without a release", "idle"],
   ["retired", "retired", "idle"],
 ];
+
+/** The choice of the filter `State` that finds devices on hold, whatever the state of their agents. */
+export const ON_HOLD = "onHold";
+const STATE_CHOICES = [...AGENT_STATES, [ON_HOLD, "on hold"]];
 
 const CONTACTS = ["Online", "Off as usual", "Silent", "Never seen"] as const;
 
@@ -142,7 +147,8 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   const withImage = image === undefined ? undefined : await visit.imageUsers(image);
   const candidates = all.filter((device) =>
     (withImage?.has(device.metadata.name) ?? true) &&
-    (!state || agentState(device) === state) && (!liveness || hasLiveness(device, liveness, visit.nowMs)) &&
+    (!state || (state === ON_HOLD ? isOnHold(device, visit.nowMs) : agentState(device) === state)) &&
+    (!liveness || hasLiveness(device, liveness, visit.nowMs)) &&
     (!health || (device.spec.retired === undefined && deviceStateAt(device, visit.nowMs) === health)) &&
     matches(device) &&
     (!containers || containerStateOf(device, failed) === containers) &&
@@ -175,7 +181,7 @@ export async function devicesPage(visit: Visit): Promise<Page> {
       <label>Package
         <input type="text" name="package" value="${packageQuery}" placeholder="openssl&lt;3.0.15-1" size="16" autocapitalize="none"></label>
       <label>Health <select name="health">${options(DEVICE_STATES.map((one) => [one, one]), health)}</select></label>
-      <label>State <select name="state">${options(AGENT_STATES, state)}</select></label>
+      <label>State <select name="state">${options(STATE_CHOICES, state)}</select></label>
       <label>Liveness <select name="liveness">${
     options(CONTACTS.map((one) => [one, one.toLowerCase()]), liveness)
   }</select></label>

@@ -31,7 +31,7 @@ import {
   time,
   withQuery,
 } from "../parts/markup.ts";
-import { AGENT_STATES } from "./devices.ts";
+import { AGENT_STATES, ON_HOLD } from "./devices.ts";
 import { resourceTable } from "./resource.ts";
 import { runMark } from "./runs.ts";
 
@@ -122,14 +122,21 @@ function fleetPanel(
   { live: { states, view } }: Visit,
   report: FindingsReport,
 ): MarkupContent {
+  const { devicesOnHold } = view.counts;
+  const agentShares = AGENT_STATES.map(([state, text, style]): Share => [
+    state === "retired" ? "device retired" : `agent ${text}`,
+    style,
+    states.get(state) ?? 0,
+    { state },
+  ]);
   return view.devices.size > 0 && panel(
     "The fleet",
     h`<h3>Agent versions</h3>`,
-    renderShares(
-      AGENT_STATES.map(([state, text, style]) => [`agent ${text}`, style, states.get(state) ?? 0, { state }]),
-    ),
+    renderShares(agentShares),
     h`<h3>Devices and their applications</h3>`,
     renderShares(DEVICE_STATES.map((health) => [health, STATE_STYLES[health], report.states[health], { health }])),
+    devicesOnHold > 0 &&
+      h`<p>${link(withQuery("/devices", { state: ON_HOLD }), `${formatCount(devicesOnHold, "device")} on hold`)}</p>`,
   );
 }
 

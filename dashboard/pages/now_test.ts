@@ -1,6 +1,6 @@
-import { assertStringIncludes } from "@std/assert";
+import { assertEquals, assertStringIncludes } from "@std/assert";
 import { silentLogger } from "../../lib/log.ts";
-import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { addDevices, target } from "../../testing/fleetctl/troubled_fleet.ts";
 import { LiveFleet } from "../model/live_fleet.ts";
 import { Visit } from "../model/visit.ts";
@@ -41,4 +41,21 @@ Deno.test("a device that was never seen is silent on the front page, and both fi
   for (const query of ["liveness=Silent", "health=silent"]) {
     assertStringIncludes(String(await h`${(await devicesPage(visit(query))).body}`), "/devices/boxed");
   }
+});
+
+Deno.test("the front page counts the devices on hold, and its link lists only those", async () => {
+  const fleet = await MemoryFleet.open();
+  const held = { type: "OnHold", status: "True", reason: "InSpec", message: "", lastTransitionTime: ago(0) } as const;
+  await fleet.device("till-held", ["edge"], sampleDeviceStatus({ conditions: [held] }));
+  await fleet.device("till-ended", ["edge"], sampleDeviceStatus());
+  const live = new LiveFleet(fleet.access, silentLogger);
+  for (const device of await fleet.store.list("Device")) {
+    const { name } = device.metadata;
+    const hold = { reason: "repair", until: ago(name === "till-held" ? -60_000 : 60_000) };
+    live.view.putDevice(name, { ...device, spec: { ...device.spec, hold } });
+  }
+  const visit = (query: string) => new Visit(live, new URL(`http://localhost/?${query}`), false);
+  assertStringIncludes(String(await h`${(await nowPage(visit(""))).body}`), '/devices?state=onHold">1 device on hold');
+  const list = String(await h`${(await devicesPage(visit("state=onHold"))).body}`);
+  assertEquals(new Set(list.match(/till-(held|ended)/g)), new Set(["till-held"]));
 });

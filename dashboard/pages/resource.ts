@@ -146,7 +146,8 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   // Collapse the advice if the page reports a problem (a finding), which already says what to do.
   const advice = described && advicePanel(visit, described.advice, findings.length > 0 ? foldedPanel : panel);
   const logs = kind === "Device" && visit.canSupport && h`<a class="button" href="${logsPath(name)}">Logs</a>`;
-  const edit = (isStaged(resource) || kind === "TaskSchedule") && visit.canAct &&
+  // A task's spec cannot be changed.
+  const edit = kind !== "TaskRun" && visit.canAct &&
     h`<a class="button" href="${withQuery(actionPath(APPLY), { from: subject })}">Edit manifest…</a>`;
   const main = advisedAction(findings, actions, name);
   const cards = findings.map((finding) => findingCard(visit, finding));

@@ -18,6 +18,7 @@ import { LiveFleet } from "../model/live_fleet.ts";
 import { Visit } from "../model/visit.ts";
 import { h } from "../parts/markup.ts";
 import { resourcePage } from "./resource.ts";
+import { runsPage } from "./runs.ts";
 
 Deno.test("a release's page has an Undo button only if there is a good version to go back to", async () => {
   const fleet = await MemoryFleet.open();
@@ -50,6 +51,17 @@ Deno.test("a device's page has its host name and site under the heading", async 
   const live = new LiveFleet(fleet.access, silentLogger);
   for (const device of await fleet.store.list("Device")) live.view.putDevice("edge-77", device);
   assertMatch(await pageText(live, "Device", "edge-77"), /edge-77 Device till-7 in shop-12 /);
+});
+
+Deno.test("a device's page offers its manifest, which has its groups, only to a login that can act", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.device("joined", [], sampleDeviceStatus());
+  const live = new LiveFleet(fleet.access, silentLogger);
+  for (const device of await fleet.store.list("Device")) live.view.putDevice("joined", device);
+  for (const canAct of [true, false]) {
+    const { body } = await resourcePage(new Visit(live, new URL("http://localhost/"), canAct), "Device", "joined");
+    assertEquals(String(await h`${body}`).includes('from=device%2Fjoined">Edit manifest…'), canAct);
+  }
 });
 
 Deno.test("a deployment's page names its image and its state once under the heading", async () => {
@@ -171,6 +183,8 @@ Deno.test("a task's page names who started it, and once it is deleted also the d
   await fleet.store.delete("TaskRun", "os");
   const later = new LiveFleet(fleet.access, silentLogger);
   await shows(later, "TaskRun", "os", /Failed devices till , and 1 more .*Started by ada/);
+  const { body } = await runsPage(new Visit(later, new URL("http://localhost/runs"), false));
+  assertMatch(String(await h`${body}`), /data-title="STARTED BY">ada</);
 });
 
 Deno.test("the pages of a task and of its device name the upgraded packages, and who started it", async () => {

@@ -147,5 +147,6 @@ function runColumns(nowMs: number): Column<Run>[] {
     { title: "DONE", align: "right", cell: ({ succeeded, targets }) => `${succeeded}/${targets}` },
     { title: "TOOK", align: "right", cell: (run) => age(Date.parse(run.completedAt) - Date.parse(run.createdAt)) },
     { title: "FAILURES", cuttable: true, cell: ({ lastError, reasons }) => reasonsText(reasons) ?? lastError },
+    { title: "STARTED BY", isSparse: true, cell: ({ startedBy }) => startedBy },
   ];
 }
