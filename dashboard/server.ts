@@ -176,7 +176,9 @@ export class Dashboard implements AsyncDisposable {
     app.notFound(this.#pageHandler(() => messagePage(404, "Not found", "There is no such page.")));
     app.onError(async (error, c) => {
       log.state("page", "cannot show a page", { error: errorText(error) }, "error");
-      return await this.#respond(c, messagePage(500, "Cannot show this page", errorText(error)));
+      const page = messagePage(500, "Cannot show this page", errorText(error));
+      // A page that polls ends up reloading itself, which would submit the form again.
+      return await this.#respond(c, c.req.method === "POST" ? { ...page, isStatic: true } : page);
     });
     return app;
   }
