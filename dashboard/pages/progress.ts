@@ -54,8 +54,9 @@ import { familiarName, hostAndSiteColumns, sortedBySiteAndHost } from "../../fle
 import type { SystemUpgradeSummary } from "../../contracts/updater/system_upgrade.ts";
 import { addCount } from "../../fleet/rollout/timeline.ts";
 
-/** Maximum number of packages that a task's page names. */
+/** Maximum number of packages in each list of a task's page. */
 const PACKAGES_LISTED_MAX = 300;
+const PACKAGE_CHANGES = ["upgraded", "installed", "removed"] as const;
 
 export async function releaseProgress(visit: Visit, release: AgentRelease): Promise<MarkupContent> {
   const { live, live: { view }, nowMs } = visit;
@@ -119,12 +120,16 @@ export async function runProgress(visit: Visit, run: TaskRun): Promise<MarkupCon
       isInPhase(target, "failed", run) && (target.state === "failed" ? reasonOf(target) : "NoResultInTime"),
     columns: taskDeviceColumns,
   });
-  return [progressPanels, packagesPanel(listing.targets.flatMap(({ status }) => reportedValue(status)?.summary ?? []))];
+  const summaries = listing.targets.flatMap(({ status }) => reportedValue(status)?.summary ?? []);
+  return [progressPanels, PACKAGE_CHANGES.map((change) => packagesPanel(summaries, change))];
 }
 
-/** Names the packages that a task has upgraded, the most widespread first. */
-function packagesPanel(summaries: readonly SystemUpgradeSummary[]): MarkupContent {
-  const groups = summaries.flatMap(({ undone, upgraded }) => undone ? [] : upgraded ?? []);
+/** Names the packages that a task has changed in one way, the most widespread first. */
+function packagesPanel(
+  summaries: readonly SystemUpgradeSummary[],
+  change: (typeof PACKAGE_CHANGES)[number],
+): MarkupContent {
+  const groups = summaries.flatMap((summary) => summary.undone ? [] : summary[change] ?? []);
   const counts = new Map<string, number>();
   for (const { names } of groups) for (const name of names) addCount(counts, name, 1);
   const packages = [...counts].sort(([a, one], [b, other]) => other - one || a.localeCompare(b));
@@ -133,7 +138,11 @@ function packagesPanel(summaries: readonly SystemUpgradeSummary[]): MarkupConten
   );
   const isCut = packages.length > PACKAGES_LISTED_MAX || groups.some(({ count, names }) => count > names.length);
   return items.length > 0 &&
-    panel("Upgraded packages", h`<dl>${items}</dl>`, isCut && remark("More were upgraded than this list names."));
+    panel(
+      `${capitalize(change)} packages`,
+      h`<dl>${items}</dl>`,
+      isCut && remark(`More were ${change} than this list names.`),
+    );
 }
 
 export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Promise<MarkupContent> {

@@ -200,5 +200,6 @@ Deno.test("the pages of a task and of its device name the upgraded packages, and
   for (const device of await fleet.store.list("Device")) live.view.putDevice("os-1", device);
   live.view.runs.set("os", { ...run, metadata: { ...run.metadata, annotations: { [STARTED_BY_ANNOTATION]: "ada" } } });
   await shows(live, "TaskRun", "os", /Upgraded packages On 1 device libc6:i386, libssl3, linux-image-amd64/);
+  await shows(live, "TaskRun", "os", /Installed packages On 1 device linux-image-6\.12\.57-amd64 (?!Removed)/);
   await shows(live, "Device", "os-1", /Upgraded linux-image-amd64, libssl3, libc6:i386 .*STARTED BY os upgrade ada/);
 });
