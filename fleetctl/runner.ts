@@ -12,6 +12,7 @@ import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import { storeName } from "../fleet/access/open_store.ts";
 import type { FleetAccess } from "../fleet/ports/fleet_access.ts";
+import type { Forecast } from "../fleet/ports/forecast.ts";
 import { qualifiedName } from "../fleet/kinds/registry.ts";
 import { STAGED } from "../fleet/kinds/staged.ts";
 import { EMBEDDED_STORE, type OnMalformed, type StagedKind } from "../fleet/ports/resource_store.ts";
@@ -57,9 +58,11 @@ export interface FleetctlWorld {
   readonly environment: Environment;
   /** Aborts on SIGINT, SIGTERM and SIGHUP. */
   readonly signal: AbortSignal;
+  /** Receives what a dry run predicts. */
+  readonly onForecast?: ((forecast: Forecast) => void) | undefined;
 }
 
-export interface CommandContext {
+export interface CommandContext extends Pick<FleetctlWorld, "onForecast"> {
   readonly fleet: FleetAccess;
   readonly terminal: Terminal;
   readonly author?: ChangeAuthor;
@@ -224,6 +227,7 @@ export class CommandRunner {
         author,
         deferInterrupt,
         malformed,
+        onForecast: this.world.onForecast,
         signal,
         terminal,
       });

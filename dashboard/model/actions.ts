@@ -10,6 +10,7 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { STAGED, targetCounts } from "../../fleet/kinds/staged.ts";
 import { pendingRemoval } from "../../fleet/deployments/removal.ts";
+import type { Forecast } from "../../fleet/ports/forecast.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { activeStop } from "../../fleet/schedules/schedule_plan.ts";
 import { type ShellCommand, shellWords } from "../../lib/shell_command.ts";
@@ -19,20 +20,10 @@ export interface CommandLine {
   /** The arguments, without the program's name. */
   readonly argv: readonly string[];
   readonly stdin: string;
-  /** The devices that the dashboard has cached. A dry run uses them instead of reading a large fleet again. */
-  readonly devices?: Device[] | undefined;
+  /** Set for a dry run, which then gets the devices from the dashboard instead of reading a large fleet again. */
+  readonly readDevices?: () => Promise<Device[]>;
   /** The resources as the preview found them. The command writes none that somebody else has changed since. */
   readonly stamps?: readonly Stamp[];
-  /** The devices on which the preview would start tasks. The command starts none if any other device has joined them. */
-  readonly taskTargets?: readonly string[] | undefined;
-}
-
-/** What a dry run of `apply` reports if the command would refuse without `--yes`. */
-export interface YesNeed {
-  /** What must be confirmed, worded to follow "because". */
-  readonly reasons: readonly string[];
-  /** The deployments whose containers `--yes` removes at once, instead of after an hour. */
-  readonly undelayed: readonly string[];
 }
 
 export interface CommandResult {
@@ -43,9 +34,8 @@ export interface CommandResult {
   readonly notes: string;
   /** Standard output and standard error together, in the order in which the command printed them. */
   readonly text: string;
-  readonly yesNeed?: YesNeed | undefined;
-  /** The devices on which the command starts tasks, or would. */
-  readonly taskTargets?: readonly string[] | undefined;
+  /** What a dry run predicts. Absent if the command depends only on the resources that it names. */
+  readonly forecast?: Forecast | undefined;
 }
 
 /** Reads and writes manifests, as `fleetctl` does. */

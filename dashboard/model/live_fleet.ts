@@ -6,7 +6,7 @@
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import { errorText } from "../../contracts/core/errors.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
@@ -202,6 +202,28 @@ export class LiveFleet {
     const { devices } = this.view;
     this.#sortedNames ??= sortedBySiteAndHost([...devices.keys()].sort(), (name) => devices.get(name));
     return this.#sortedNames.map((name) => devices.get(name)).filter((device) => device !== undefined);
+  }
+
+  /**
+   * Returns the devices as the store has them now, sorted by name. The view can lag by seconds without knowing it, so
+   * this asks the store for the changes since.
+   */
+  async readCurrentDevices(): Promise<Device[]> {
+    const { store } = this.fleet;
+    const devices = new Map(this.view.devices);
+    if (!this.isLoaded || this.oldSinceMs !== undefined || devices.size === 0) return await store.list("Device");
+    const versions = Array.from(devices, ([name, { metadata }]) => [name, metadata.resourceVersion] as const);
+    const since = String(versions.reduce((newest, [, version]) => Math.max(newest, Number(version) || 0), 0));
+    try {
+      await store.changes("Device", { since, notOlderThan: since, cachedVersions: () => versions }, (event) => {
+        if (event.kind === "put") devices.set(event.resource.metadata.name, event.resource);
+        else devices.delete(event.name);
+      });
+    } catch (error) {
+      if (isFleetError(error, "E_STORE_BEHIND")) return await store.list("Device");
+      throw error;
+    }
+    return [...devices.values()].sort((a, b) => a.metadata.name < b.metadata.name ? -1 : 1);
   }
 
   /** Keeps the view up to date until the signal aborts. */

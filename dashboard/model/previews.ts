@@ -5,6 +5,8 @@
  * @module
  */
 import { errorText } from "../../contracts/core/errors.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import type { Effect } from "../../fleet/ports/forecast.ts";
 import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { CommandLine, RunCommand } from "./actions.ts";
@@ -14,11 +16,11 @@ import { readChanged, type Stamp, type Subject } from "./stamps.ts";
 export const PREVIEWS_MAX = 500;
 /** How many characters the forms of those previews may have together. That is room for eight of the largest. */
 export const PREVIEWS_MAX_CHARS = 8 * 1_048_576;
-/** How long a preview can be confirmed, in ms. Its counts of devices go out of date although no subject changes. */
+/** How long a preview can be confirmed, in ms. What it says of the devices' states goes out of date by itself. */
 export const PREVIEW_VALID_MS = 3_600_000;
 
 /** What a person was shown, and may confirm. */
-interface Proposal {
+export interface Proposal {
   readonly person: string;
   /** The path of the action's page. */
   readonly path: string;
@@ -27,12 +29,19 @@ interface Proposal {
   readonly form: URLSearchParams;
   readonly command: CommandLine;
   readonly stamps: readonly Stamp[];
+  /** The dry run and what it has predicted, if the command's effect depends on resources that it does not name. */
+  readonly prediction?: { readonly dryRun: CommandLine; readonly effects: readonly Effect[] } | undefined;
 }
 
-/** How a confirmation has ended. An outdated preview has run nothing; `changed` is empty if it was merely too old. */
-export type Outcome =
-  | { readonly kind: "done" | "failed"; readonly text: string }
-  | { readonly kind: "outdated"; readonly changed: readonly Subject[] };
+/** Why a preview is outdated: its age, a change to the resources that it names, or another effect of its command. */
+export interface Outdated {
+  readonly kind: "outdated";
+  readonly cause: "age" | "subjects" | "effects";
+  readonly changed: readonly Subject[];
+}
+
+/** How a confirmation has ended. An outdated preview has run nothing. */
+export type Outcome = { readonly kind: "done" | "failed"; readonly text: string } | Outdated;
 
 export class Preview {
   readonly id = crypto.randomUUID();
@@ -66,13 +75,26 @@ export class Preview {
   }
 
   async #runIfCurrent(store: ResourceStore, run: RunCommand): Promise<Outcome> {
-    const { command, stamps } = this.proposal;
+    const { command, prediction, stamps } = this.proposal;
     const changed = await readChanged(store, stamps);
-    const isTooOld = this.#clock.nowMs() - this.#madeAtMs > PREVIEW_VALID_MS;
-    if (changed.length > 0 || isTooOld) return { kind: "outdated", changed };
+    if (changed.length > 0) return { kind: "outdated", cause: "subjects", changed };
+    if (this.#clock.nowMs() - this.#madeAtMs > PREVIEW_VALID_MS) return { kind: "outdated", cause: "age", changed };
+    if (prediction) {
+      const { forecast, ok, text } = await run(prediction.dryRun);
+      if (!ok) return { kind: "failed", text };
+      const changed = differingEffects(prediction.effects, forecast?.effects ?? []);
+      if (changed.length > 0) return { kind: "outdated", cause: "effects", changed };
+    }
     const { ok, text } = await run({ ...command, stamps });
     return { kind: ok ? "done" : "failed", text };
   }
+}
+
+/** Returns the resources whose effects differ, or that only one of the lists has. */
+function differingEffects(before: readonly Effect[], now: readonly Effect[]): Subject[] {
+  return Map.groupBy([...before, ...now], ({ kind, name }) => qualifiedName(kind, name)).values()
+    .flatMap(([one, other]) => one && one.digest !== other?.digest ? [{ kind: one.kind, name: one.name }] : [])
+    .toArray();
 }
 
 /** Keeps the newest previews in memory. A restarted dashboard knows none. */

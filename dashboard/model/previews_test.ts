@@ -52,7 +52,11 @@ Deno.test("a preview can be confirmed for an hour, and a command that throws is 
   await inTime.confirm(store, succeed);
   nowMs++;
   await late.confirm(store, succeed);
-  assertEquals([inTime.outcome, late.outcome], [{ kind: "failed", text: "broken" }, { kind: "outdated", changed: [] }]);
+  assertEquals([inTime.outcome, late.outcome], [{ kind: "failed", text: "broken" }, {
+    kind: "outdated",
+    cause: "age",
+    changed: [],
+  }]);
 });
 
 Deno.test("a command writes a resource only if nobody else has changed it since the preview", async () => {

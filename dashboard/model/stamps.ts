@@ -38,10 +38,11 @@ function stateOf(resource: MaybeReadable<ResourceKind> | null): string {
   const { generation, labels, uid } = resource.metadata;
   const edits = [uid, generation, Object.entries(labels ?? {}).sort()];
   if (isUnreadable(resource)) return JSON.stringify(edits);
+  const removal = resource.kind === "FleetDeployment" && pendingRemoval(resource);
   return JSON.stringify([
     ...edits,
     isStaged(resource) && resource.status?.rollout?.hold?.id,
-    resource.kind === "FleetDeployment" && pendingRemoval(resource)?.removeAt,
+    removal && [removal.removeAt, removal.devices],
     resource.kind === "TaskSchedule" && activeStop(resource)?.task,
   ]);
 }

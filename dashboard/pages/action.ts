@@ -4,13 +4,13 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/membership/device_resource.ts";
 import { familiarName } from "../../fleet/devices/listing/familiar_names.ts";
 import { someNames, withDetail } from "../../fleet/display/format.ts";
 import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import { readSkippedVersion } from "../../fleet/kinds/served_versions.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";
+import type { YesNeed } from "../../fleet/ports/forecast.ts";
 import type { StagedResource } from "../../fleet/ports/resource_store.ts";
 import { pause } from "../../lib/async.ts";
 import { systemClock } from "../../lib/deadline.ts";
@@ -19,7 +19,6 @@ import {
   type ActionField,
   actionPath,
   APPLY,
-  type CommandLine,
   commandLine,
   type CommandResult,
   formProblem,
@@ -32,10 +31,9 @@ import {
   shellText,
   START_RUN,
   UNDO_GENERATION,
-  type YesNeed,
 } from "../model/actions.ts";
 import { inFormTerms } from "../model/form_terms.ts";
-import type { Preview, Previews } from "../model/previews.ts";
+import type { Outdated, Preview, Previews, Proposal } from "../model/previews.ts";
 import { readStamps, type Subject } from "../model/stamps.ts";
 import type { Visit } from "../model/visit.ts";
 import { copyable, lines } from "../parts/blocks.ts";
@@ -116,14 +114,15 @@ async function previewPage(request: ActionRequest, form: URLSearchParams, notice
     : titleOf(request);
   const problem = formProblem(action, form);
   if (problem !== undefined) return failurePage(request, { form, title }, problem);
-  const { command, ok, text, yesNeed } = await dryRun(request, form);
+  const { command, forecast, ok, prediction, text } = await dryRun(request, form);
   if (!ok) {
     const lacksGeneration = fields.includes(UNDO_GENERATION) && !form.get(UNDO_GENERATION.name);
     const choices = lacksGeneration && resource && isStaged(resource) && await undoChoices(request, resource);
     if (!choices) return failurePage(request, { form, title }, text, notice);
     return dialog(200, `${title}?`, "Choose the generation to go back to.", notice, output(text), choices);
   }
-  const { id } = previews.add({ person, path: pathOf(request), title, form, command, stamps });
+  const { id } = previews.add({ person, path: pathOf(request), title, form, command, stamps, prediction });
+  const yesNeed = forecast?.yesNeed;
   const hasTyped = typedFields(action).length > 0 && !container;
   const isDangerous = destructive || Boolean(yesNeed?.undelayed.length);
   return dialog(
@@ -144,19 +143,21 @@ async function previewPage(request: ActionRequest, form: URLSearchParams, notice
 
 /** Returns the command that a confirmation will run, and what its dry run prints. */
 async function dryRun(
-  { action, run, target, visit }: ActionRequest,
+  { action, run, target, visit: { live } }: ActionRequest,
   form: URLSearchParams,
-): Promise<Pick<CommandResult, "ok" | "text" | "yesNeed"> & { readonly command: CommandLine }> {
+): Promise<Pick<CommandResult, "ok" | "text" | "forecast"> & Pick<Proposal, "command" | "prediction">> {
   const line = (...flags: string[]) => commandLine(action, target?.name, form, flags);
   if (action.noDryRun) return { command: line(), ok: true, text: "" };
   const attempt = async (...flags: string[]) => {
-    const { taskTargets, ...result } = await run({ ...line(...flags, "--dry-run"), devices: cachedDevices(visit) });
-    return { ...result, command: { ...line(...flags), taskTargets } };
+    const dryRun = { ...line(...flags, "--dry-run"), readDevices: () => live.readCurrentDevices() };
+    const result = await run(dryRun);
+    const prediction = result.forecast && { dryRun, effects: result.forecast.effects };
+    return { ...result, command: line(...flags), prediction };
   };
   // For `apply`, `--yes` does more than skip a question: it gives up the hour in which a removal can be undone.
   if (action !== APPLY) return await attempt("--yes");
   const plain = await attempt();
-  return plain.yesNeed ? await attempt("--yes") : plain;
+  return plain.forecast?.yesNeed ? await attempt("--yes") : plain;
 }
 
 function yesText({ reasons, undelayed }: YesNeed): string {
@@ -191,18 +192,21 @@ async function resultPage(request: ActionRequest, { isConfirmed, outcome, propos
     case "failed":
       return failurePage(request, proposal, outcome.text);
     case "outdated": {
-      const names = outcome.changed.map(({ kind, name }) => qualifiedName(kind, name));
-      const why = names.length === 0
-        ? "Your preview was more than an hour old"
-        : `${someNames(names)} changed since your preview`;
-      return await previewPage(request, form, banner(`${why}, so your confirmation did nothing. Check again.`));
+      const notice = banner(`${outdatedText(outcome)}, so your confirmation did nothing. Check again.`);
+      return await previewPage(request, form, notice);
     }
   }
 }
 
+function outdatedText({ cause, changed }: Outdated): string {
+  if (cause === "age") return "Your preview was more than an hour old";
+  const names = someNames(changed.map(({ kind, name }) => qualifiedName(kind, name)));
+  return `${cause === "effects" ? `The effect on the devices of ${names}` : names} changed since your preview`;
+}
+
 function failurePage(
   request: ActionRequest,
-  { form, title }: Pick<Preview["proposal"], "form" | "title">,
+  { form, title }: Pick<Proposal, "form" | "title">,
   text: string,
   notice?: MarkupContent,
 ): Page {
@@ -239,11 +243,11 @@ function missingPage(subject: Subject | undefined, notice?: MarkupContent): Page
  * there is no such choice, or if the undo would also restore targets, which can lead it to another generation.
  */
 async function undoChoices(request: ActionRequest, resource: StagedResource): Promise<MarkupContent> {
-  const { fleet } = request.visit.live;
+  const { live } = request.visit;
+  const fleet = live.fleet.withoutKeptListings();
   const { lastGood } = await readRollbackTargets(resource, fleet);
   if (lastGood === undefined || isRemovalPending(resource)) return undefined;
-  const readDevices = async () => cachedDevices(request.visit) ?? await fleet.store.list("Device");
-  const { found: skipped } = await readSkippedVersion(resource, lastGood, fleet, readDevices);
+  const { found: skipped } = await readSkippedVersion(resource, lastGood, fleet, () => live.readCurrentDevices());
   if (skipped === undefined) return undefined;
   const choice = (generation: number, remark: string) =>
     h`<button class="button" name="${UNDO_GENERATION.name}" value="${generation}">Generation ${generation}, ${remark}…</button>`;
@@ -280,11 +284,6 @@ function typedFields({ fields = [] }: Action): ActionField[] {
 
 function restartedContainer(action: Action, form: URLSearchParams): string | undefined {
   return action === RESTART && form.get("operand")?.trim() || undefined;
-}
-
-/** The devices in the dashboard's cache, unless the cache is incomplete or out of date. */
-function cachedDevices({ live }: Visit): Device[] | undefined {
-  return live.isLoaded && live.oldSinceMs === undefined ? live.devices() : undefined;
 }
 
 function dialog(status: NonNullable<Page["status"]>, title: string, lead: string, ...content: MarkupContent[]): Page {

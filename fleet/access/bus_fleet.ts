@@ -86,15 +86,16 @@ export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<F
   const clusterOptions = { requestTimeoutMs: timeoutMs, onWatchState: contact.report };
   const space = new NatsBucketSpace(bus.core);
   const store = await openStore({ bus, space, cluster, clusterOptions, onMalformed, nowMs });
-  const fleet = busFleet(bus, store, nowMs, space, restoreHoldReader(bus.core));
   const isOtherStore = (active: StoreId | undefined) => active !== undefined && !isSameStore(active, store.id);
-  return {
-    ...fleet,
+  const open = (): FleetAccess => ({
+    ...busFleet(bus, store, nowMs, space, restoreHoldReader(bus.core)),
+    withoutKeptListings: open,
     activeStore,
     isStoreUnused: isOtherStore(activeStore),
     checkStoreUnused: () => readActiveStore(bus).then(isOtherStore),
     ...(cluster && { onConnection: contact.listen }),
-  };
+  });
+  return open();
 }
 
 /** Tells listeners when a watch loses the API server, and when it is back. */
@@ -167,6 +168,7 @@ export function busFleet(
       return (wanted) => orUnavailable(read(wanted), { found: new Map() });
     },
     keepListings: () => listings.keep(),
+    withoutKeptListings: () => busFleet(bus, store, brokerNowMs, space, readRestoreHold),
     systemUpgrades: (deviceId) => orUnavailable(readSystemUpgrades(listings, deviceId), { found: [] }),
     task: (runId) => orUnavailable(readTask(listings, runId), { plan: null, leftOut: null, found: new Map() }),
     taskHistory: () => orUnavailable(readTaskHistory(listings), { found: [], unreadable: [] }),

@@ -269,6 +269,8 @@ export interface FleetAccess {
    * is disposed. That costs the memory of their documents.
    */
   keepListings(): Disposable;
+  /** Returns an access that reads every listing in full, because a kept one can still have expired or purged entries. */
+  withoutKeptListings(): FleetAccess;
   /** A device's system upgrades and reboots: unanswered ones first, then newest first. */
   systemUpgrades(deviceId: string): Promise<Listing<readonly SystemUpgradeOnDevice[]>>;
   task(runId: string): Promise<TaskOnDevices>;

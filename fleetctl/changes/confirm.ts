@@ -12,6 +12,7 @@ import type { NamedResources, OutputOptions } from "../arguments.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, say, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
+import { changeEffects } from "./effects.ts";
 import { type FleetImpact, fleetImpact, GROUPS_FROM } from "./impact.ts";
 import { changeResources, type FleetState, withGeneration } from "./plan.ts";
 import { impactText } from "./preview.ts";
@@ -106,6 +107,7 @@ export async function predictChange<K extends ResourceKind>(
   const readable = await readFleet(["Device", "AgentRelease", "FleetDeployment"], context);
   const before = [...readable, ...await readSkippedDeployments(context)];
   const after = changeResources(before, { kind, names }, change);
+  context.onForecast?.({ effects: changeEffects(before, after, fleet.nowMs()) });
   return fleetImpact(before, after, [], fleet.nowMs(), await readRolloutSources(fleet, { before, after }));
 }
 
@@ -136,8 +138,8 @@ export function reachOf(tasks: readonly TaskImpact[]) {
 }
 
 /**
- * Previews new tasks and asks whether to start them, unless they would simply upgrade a single device. A dry
- * run only reports their targets to the terminal.
+ * Previews new tasks and asks whether to start them, unless they would simply upgrade a single device. It does
+ * nothing in a dry run.
  *
  * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines; `E_USAGE` if there is no terminal to ask on
  */
@@ -146,7 +148,6 @@ export async function confirmTasks(
   { dryRun, output, yes }: ChangeOptions & OutputOptions,
   terminal: Terminal,
 ): Promise<void> {
-  terminal.onTaskTargets?.(tasks.flatMap(({ devices }) => devices));
   if (dryRun) return;
   for (const task of output === "table" ? tasks : []) {
     await say(terminal, `${qualifiedName("TaskRun", task.task)}\n${renderTaskPreview(task, terminal.paint)}`);

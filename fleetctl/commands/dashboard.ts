@@ -4,13 +4,15 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
-import type { CommandLine, Manifests, RunCommand, YesNeed } from "../../dashboard/model/actions.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { Manifests, RunCommand } from "../../dashboard/model/actions.ts";
 import { stampCheckingStore } from "../../dashboard/model/stamps.ts";
 import { type Abilities, Dashboard } from "../../dashboard/server.ts";
-import { someNames } from "../../fleet/display/format.ts";
+import { aroundWrites } from "../../fleet/history/changes.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
-import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
+import type { Forecast } from "../../fleet/ports/forecast.ts";
+import type { OnMalformed, ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { mayChangeResources } from "../../fleet/stores/kubernetes/access_review.ts";
 import { readOnlyUser } from "../../lib/bus/read_only.ts";
 import { createLogger } from "../../lib/log.ts";
@@ -84,10 +86,10 @@ function parsePort(text: string): number {
   throw new InvalidArgumentError("Expected a number from 0 to 65535.");
 }
 
-function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess): RunCommand {
-  return async ({ argv, devices, stamps = [], stdin, taskTargets: previewed }) => {
-    let yesNeed: YesNeed | undefined;
-    let taskTargets: readonly string[] | undefined;
+/** Returns what runs the commands of a dashboard's buttons. Their dry runs share the connection of `fleet`. */
+export function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess): RunCommand {
+  return async ({ argv, readDevices, stamps = [], stdin }) => {
+    let forecast: Forecast | undefined;
     const printed = { output: "", notes: "", text: "" };
     const printTo = (stream: "output" | "notes") => async (more: string) => {
       const shown = stream === "notes" ? more.replace(`${USAGE_HINT}\n`, "") : more;
@@ -104,33 +106,27 @@ function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess
         errIsTerminal: false,
         canAsk: false,
         confirm: async () => null,
-        onYesNeeded: (need) => yesNeed = need,
-        onTaskTargets(deviceIds) {
-          if (previewed) refuseNewTargets(deviceIds, previewed);
-          taskTargets = deviceIds;
-        },
       },
+      onForecast: readDevices && ((found) => forecast = found),
       readInput: async () => new TextEncoder().encode(stdin),
-      async openFleet(...args) {
-        if (devices) return withKnownDevices(fleet, devices);
-        const opened = await world.openFleet(...args);
+      async openFleet(settings, onMalformed) {
+        if (readDevices) return forDryRun(fleet, readDevices, onMalformed);
+        const opened = await world.openFleet(settings, onMalformed);
         return { ...opened, store: stampCheckingStore(opened.store, stamps) };
       },
     });
-    return { ok: exitCode === EXIT.ok, ...printed, yesNeed, taskTargets };
+    return { ok: exitCode === EXIT.ok, ...printed, forecast };
   };
 }
 
-/** Refuses a task that would reach more than its preview said, because an upgrade cannot be undone. */
-function refuseNewTargets(deviceIds: readonly string[], previewed: readonly string[]): void {
-  const joined = [...new Set(deviceIds).difference(new Set(previewed))];
-  if (joined.length === 0) return;
-  const message = `Cannot start the task: ${someNames(joined)} joined its targets after your preview; check again`;
-  throw new FleetError(message, { code: "E_CONFLICT" });
-}
-
-/** Wraps the dashboard's fleet so that listing devices returns `devices`, and closing leaves the connection open. */
-function withKnownDevices(fleet: FleetAccess, devices: CommandLine["devices"]): FleetAccess {
-  const list = (async (kind) => kind === "Device" ? devices : await fleet.store.list(kind)) as ResourceStore["list"];
-  return { ...fleet, store: { ...fleet.store, list }, close: async () => {} };
+/** Lends the dashboard's connection to a dry run, which reads everything afresh and cannot close the connection. */
+function forDryRun(fleet: FleetAccess, readDevices: () => Promise<Device[]>, onMalformed: OnMalformed): FleetAccess {
+  let devices: Promise<Device[]> | undefined;
+  const list = ((kind, onSkipped) =>
+    kind === "Device" ? devices ??= readDevices() : fleet.store.list(
+      kind,
+      onSkipped ?? (({ name, problem }) => onMalformed(kind, name, problem)),
+    )) as ResourceStore["list"];
+  const store = { ...aroundWrites(fleet.store, (_kind, _name, write) => write()), list };
+  return { ...fleet.withoutKeptListings(), store, close: async () => {} };
 }

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import type { YesNeed } from "../../dashboard/model/actions.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import type { Tone } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
@@ -39,10 +38,6 @@ export interface Terminal {
   confirm(question: string): Promise<boolean | null>;
   /** Reads one line without showing it. Absent if standard input is no terminal. */
   readonly askHidden?: ((question: string) => Promise<Uint8Array>) | undefined;
-  /** Told by a dry run of `apply` if the command needs a confirmation, so that a dashboard's page can ask for it. */
-  readonly onYesNeeded?: (need: YesNeed) => void;
-  /** Told the devices of new tasks, also by a dry run. A dashboard throws if its preview did not count one of them. */
-  readonly onTaskTargets?: (deviceIds: readonly string[]) => void;
 }
 
 interface Sink {

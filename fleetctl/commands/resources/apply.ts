@@ -19,6 +19,7 @@ import { collect, outputOption, type OutputOptions } from "../../arguments.ts";
 import { delayedRemovals, reviewRemovals } from "../../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../../changes/batch.ts";
 import { confirmTasks, reachOf, readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
+import { changeEffects, taskEffect } from "../../changes/effects.ts";
 import { refuseDroppedFields } from "../../dropped_fields.ts";
 import { groupsOf, misspelledGroups, misspelledLabels } from "../../changes/misspelled_groups.ts";
 import {
@@ -192,9 +193,7 @@ async function refuseLongDeviceHolds(inputs: readonly ManifestInput[], { fleet }
 async function printPreview(request: ApplyRequest, context: CommandContext): Promise<void> {
   const { inputs, output, yes } = request;
   const { terminal } = context;
-  const { impact, results, schedules, tasks, yesNeed } = await readPreview(inputs, context, yes);
-  await confirmTasks(tasks, request, terminal);
-  if (yesNeed.reasons.length > 0) terminal.onYesNeeded?.(yesNeed);
+  const { impact, results, schedules, tasks } = await readPreview(inputs, context, yes);
   if (output === "json") {
     await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));
   } else await say(terminal, renderPreview(results, impact, terminal.paint, tasks, schedules));
@@ -252,7 +251,11 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   const reasons = new Set(risks.flat().flatMap(({ toConfirm }) => toConfirm ?? []));
   if (reachOf(tasks).needsConfirmation) reasons.add("it starts a task");
   const undelayed = [...delayed.keys()].map((name) => qualifiedName("FleetDeployment", name));
-  return { results, groups, impact, tasks, schedules, yesNeed: { reasons: [...reasons], undelayed } };
+  context.onForecast?.({
+    effects: [...changeEffects(before, after, context.fleet.nowMs()), ...tasks.map(taskEffect)],
+    yesNeed: reasons.size > 0 ? { reasons: [...reasons], undelayed } : undefined,
+  });
+  return { results, groups, impact, tasks, schedules };
 }
 
 function isDeployment(remains: UnreadableResource): remains is UnreadableResource<"FleetDeployment"> {

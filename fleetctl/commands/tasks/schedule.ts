@@ -32,6 +32,7 @@ import {
   parseResourceName,
 } from "../../arguments.ts";
 import { confirmTasks, warnOfGroupSource } from "../../changes/confirm.ts";
+import { taskEffect } from "../../changes/effects.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
 import { previewRun, renderTaskPreview } from "../../changes/task_preview.ts";
@@ -141,7 +142,9 @@ async function runNowCommand(
     const risk = "this task may install the same packages on every device, and does not resume the schedule";
     await note(terminal, `warning: a canary of task ${stop.task} has stopped the schedule; ${risk}`);
   }
-  await confirmTasks([{ task: `${name}-*`, ...preview }], options, terminal);
+  const impact = { task: `${name}-*`, ...preview };
+  context.onForecast?.({ effects: [taskEffect(impact)] });
+  await confirmTasks([impact], options, terminal);
   const task = dryRun ? null : await requestRun(schedule, fleet);
   const resource = qualifiedName(KIND, name);
   if (output === "json") await terminal.out(printableJson({ dryRun, schedule: name, task, ...preview }));

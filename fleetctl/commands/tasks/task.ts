@@ -41,6 +41,7 @@ import {
   selectorOption,
 } from "../../arguments.ts";
 import { confirmTasks, warnOfGroupSource } from "../../changes/confirm.ts";
+import { taskEffect } from "../../changes/effects.ts";
 import { groupsOf, misspelledGroups } from "../../changes/misspelled_groups.ts";
 import { byName, conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
@@ -158,7 +159,7 @@ function parseDeadline(value: string): number {
  */
 export async function taskRunCommand(
   options: ChangeOptions & OutputOptions & { readonly name: string; readonly spec: TaskRunSpec },
-  { author, fleet, fleet: { store }, terminal }: CommandContext,
+  { author, fleet, fleet: { store }, onForecast, terminal }: CommandContext,
 ): Promise<ExitCode> {
   const { dryRun = false, name, output, spec } = options;
   if (await store.get("TaskRun", name) !== null) throw nameTakenError(name);
@@ -166,6 +167,7 @@ export async function taskRunCommand(
   const preview = { task: name, ...previewRun(spec, devices, fleet.nowMs()) };
   for (const text of misspelledGroups(spec.allowedGroups, groupsOf(devices))) await note(terminal, `warning: ${text}`);
   await warnOfGroupSource({ fleet, terminal });
+  onForecast?.({ effects: [taskEffect(preview)] });
   await confirmTasks([preview], options, terminal);
   if (!dryRun) await createTask(startingAs(author, store), name, spec);
   const resource = qualifiedName("TaskRun", name);

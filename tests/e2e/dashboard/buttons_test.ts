@@ -392,7 +392,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await ask("Start a task", { Name: "wider", Groups: "annex" });
     await previewId();
     await world.store.create("Device", { name: "newcomer", labels: {}, spec: { groups: ["annex"] } });
-    await confirmTwice("newcomer joined its targets after your preview");
+    await confirmTwice("taskrun/wider changed since your preview", "newcomer");
     assertEquals(await world.store.get("TaskRun", "wider"), null);
   });
 
