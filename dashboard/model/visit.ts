@@ -35,6 +35,7 @@ import {
   readPauses,
   readRunTally,
   readUndoable,
+  recheckOperatorHeartbeat,
 } from "../../fleet/status/read_view.ts";
 import { type StatusReport, statusReport } from "../../fleet/status/report.ts";
 import { talliedDeployments } from "../../fleet/status/rollout_findings.ts";
@@ -231,6 +232,7 @@ export class Visit {
     const [usage, ...checks] = await Promise.all([
       this.read("buckets", (fleet) => fleet.bucketUsage(), CHECKS_REUSE),
       this.#loadIntoView("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs()), CHECKS_REUSE),
+      this.#loadIntoView("operator", (fleet) => recheckOperatorHeartbeat(view, fleet)),
       this.#loadIntoView("control plane", (fleet) => readControlPlaneState(view, fleet)),
       this.#loadIntoView("deaths", (fleet) => readHarmfulRollouts(view, fleet), CHECKS_REUSE),
       this.#loadIntoView("changes", (fleet) => readChangesOfSample(view, fleet), CHECKS_REUSE),

@@ -49,13 +49,14 @@ export function unobservedResources(view: FleetView) {
 
 function* overdueWork(view: FleetView): Iterable<OverdueWork> {
   const unobserved = unobservedResources(view);
-  // A dashboard reuses `view.overdue` for a while, during which the operator may act on a change.
-  yield* view.overdue.filter(({ change }) =>
-    change === undefined ||
-    unobserved.some(({ metadata, status }) =>
-      metadata.uid === change.uid && (status?.observedGeneration ?? 0) < change.generation
-    )
-  );
+  // A dashboard reuses `view.overdue` for a while, during which the operator may do the work.
+  yield* view.overdue.filter(({ change, silent }) => {
+    if (silent) return view.devices.get(silent.name)?.status?.livenessSince === silent.livenessSince;
+    return change === undefined ||
+      unobserved.some(({ metadata, status }) =>
+        metadata.uid === change.uid && (status?.observedGeneration ?? 0) < change.generation
+      );
+  });
   for (const resource of definitionsOf(view).filter(({ status }) => status === undefined)) {
     yield { what: `${subjectOf(resource)} has no status`, sinceMs: Date.parse(resource.metadata.creationTimestamp) };
   }

@@ -38,6 +38,10 @@ export interface OverdueWork {
   readonly sinceMs: number | undefined;
   /** Set if the work is a change to a release. It is done once the release's status has reached this generation. */
   readonly change?: { readonly uid: string; readonly generation: number };
+  /** Set if the work is to mark this device as silent. It is done once the device's liveness has a newer time. */
+  readonly silent?: { readonly name: string; readonly livenessSince: string };
+  /** Set if the work is the operator's own heartbeat. */
+  readonly isHeartbeat?: true;
 }
 
 export class DeploymentTally extends Tally {

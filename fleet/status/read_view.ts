@@ -179,11 +179,12 @@ export async function readControlPlaneState(view: FleetView, fleet: FleetAccess)
  */
 export async function readOverdueWork(view: FleetView, fleet: FleetAccess, listedAtMs: number): Problem {
   const { found, problem } = await fleet.heartbeatTimes([...view.devices.keys()]);
-  let oldest: { what: string; sinceMs: number } | undefined;
+  let oldest: OverdueWork | undefined;
   for (const [name, heard] of found) {
     const [status, sinceMs] = [view.devices.get(name)?.status, staleAtMs(heard)];
     if (status && sinceMs < (oldest?.sinceMs ?? Infinity) && overdueLiveness(status, heard, listedAtMs) === "Stale") {
-      oldest = { what: `device/${name} is silent but still marked Online`, sinceMs };
+      const silent = { name, livenessSince: status.livenessSince };
+      oldest = { what: `device/${name} is silent but still marked Online`, sinceMs, silent };
     }
   }
   const overdue: OverdueWork[] = oldest === undefined ? [] : [oldest];
@@ -201,6 +202,16 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
   return problem ?? heartbeat.problem;
 }
 
+/** Drops the sign that the operator's heartbeats have stopped, if they are back. That costs one read, and only then. */
+export async function recheckOperatorHeartbeat(view: FleetView, fleet: FleetAccess): Problem {
+  if (!view.overdue.some(({ isHeartbeat }) => isHeartbeat)) return undefined;
+  const { found, problem } = await fleet.operatorHeartbeatTime();
+  if (problem === undefined && missedHeartbeats(view, found, fleet.nowMs()).length === 0) {
+    view.overdue = view.overdue.filter(({ isHeartbeat }) => !isHeartbeat);
+  }
+  return problem;
+}
+
 function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, nowMs: number): OverdueWork[] {
   if (lastMs === undefined) return [];
   // `Math.abs` treats a heartbeat from the future as old. Such a heartbeat was sent before the NATS server's clock was
@@ -213,7 +224,7 @@ function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, no
   // stopped, an operator is running all the same.
   const isLater = (atMs: number) => atMs > Math.max(sinceMs, lastMs);
   if (devices.values().some(({ status }) => status && isLater(Date.parse(status.livenessSince)))) return [];
-  return [{ what: "Its heartbeats have stopped; they resume a minute after it starts", sinceMs }];
+  return [{ what: "Its heartbeats have stopped; they resume a minute after it starts", sinceMs, isHeartbeat: true }];
 }
 
 export async function readRunTally(view: FleetView, fleet: FleetAccess, { metadata, status }: TaskRun): Problem {
