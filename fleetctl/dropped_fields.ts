@@ -61,8 +61,8 @@ export function fieldCheckingStore(fleet: Pick<FleetAccess, "operatorInfo" | "st
     ...aroundWrites(store, (_kind, _name, write) => write()),
     create: (kind, input) => checked({ ...input, kind }, () => store.create(kind, input)),
     replace: (kind, input, version) => checked({ ...input, kind }, () => store.replace(kind, input, version)),
-    changeSpec: (kind, name, spec, version) =>
-      checked({ kind, name, spec }, () => store.changeSpec(kind, name, spec, version)),
+    changeSpec: (kind, name, spec, ...rest) =>
+      checked({ kind, name, spec }, () => store.changeSpec(kind, name, spec, ...rest)),
   };
 }
 

@@ -14,6 +14,8 @@ import { weekdayAs, WEEKDAYS, withShortWeekdays } from "../core/weekdays.ts";
 
 /** The label on a run that holds the UID of the schedule that created it. */
 export const SCHEDULE_UID_LABEL = "fleet.nationtech.io/schedule-uid";
+/** The annotation that says who has asked a schedule for an extra task: its `runRequestedAt`, a space, and the person. */
+export const RUN_REQUESTED_BY_ANNOTATION = "fleet.nationtech.io/run-requested-by";
 
 const timeOfDay = text({
   what: "a UTC time of day from 00:00 to 23:59",

@@ -166,6 +166,7 @@ export interface ResourceStore {
    * Updates the given fields of the spec, provided that `resourceVersion` is current. All other fields are preserved,
    * including unknown ones written by newer software.
    *
+   * @param annotations Edits to make in the same write
    * @throws `E_STORE_IMMUTABLE` if this kind of resource does not allow changes to its spec
    */
   changeSpec<K extends ResourceKind>(
@@ -173,6 +174,7 @@ export interface ResourceStore {
     name: string,
     members: SpecMembers<K>,
     resourceVersion: string,
+    annotations?: AnnotationEdits,
   ): Promise<StoreWrite<K>>;
   /**
    * Replaces the labels only, if `resourceVersion` is the newest. Labels that the kind enforces, such as `device-id`,

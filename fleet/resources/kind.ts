@@ -29,6 +29,7 @@ import { ageOf, instantWithAge, joined } from "../display/format.ts";
 import { commandStep, type Step, type SuggestedAction } from "../display/suggestions.ts";
 import type { FleetAccess, ReceivedStatus } from "../ports/fleet_access.ts";
 import { STARTED_BY_ANNOTATION } from "../../contracts/tasks/task_run.ts";
+import { RUN_REQUESTED_BY_ANNOTATION } from "../../contracts/tasks/task_schedule.ts";
 
 export type Labels = Readonly<Record<string, string>>;
 
@@ -126,8 +127,8 @@ export function ageColumn(nowMs: number): Column<Resource> {
 }
 
 export function metadataFields(metadata: StoredMetadata, nowMs: number): Field[] {
-  const notes = Object.entries(metadata.annotations ?? {})
-    .filter(([key]) => ![IDENTITY_ANNOTATION, PREDECESSOR_ANNOTATION, STARTED_BY_ANNOTATION].includes(key));
+  const own = [IDENTITY_ANNOTATION, PREDECESSOR_ANNOTATION, RUN_REQUESTED_BY_ANNOTATION, STARTED_BY_ANNOTATION];
+  const notes = Object.entries(metadata.annotations ?? {}).filter(([key]) => !own.includes(key));
   return [
     ["Name", metadata.name],
     ["Labels", joined(labelPairs(metadata.labels))],

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { withEdits } from "../../contracts/resources/annotation_edits.ts";
+import { type AnnotationEdits, withEdits } from "../../contracts/resources/annotation_edits.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
@@ -159,8 +159,10 @@ export class EmbeddedStore implements ResourceStore {
     name: string,
     members: SpecMembers<K>,
     resourceVersion: string,
+    annotations?: AnnotationEdits,
   ): Promise<StoreWrite<K>> {
-    const change = ({ parts, resource }: StoredDocument<K>) => specChange(kind, resource, parts.spec, members);
+    const change = ({ parts, resource }: StoredDocument<K>) =>
+      specChange(kind, resource, parts.spec, members, annotations);
     return await this.#rewrite(kind, name, resourceVersion, change);
   }
 

@@ -39,10 +39,12 @@ export function specChange<K extends ResourceKind>(
   stored: MaybeReadable<K>,
   storedSpec: unknown,
   members: SpecMembers<K>,
+  edits: AnnotationEdits | undefined,
 ): Rewrite<K> {
   const { labels = {} } = requireReadable(stored).metadata;
   const document = { ...(storedSpec as object), ...members };
-  return { labels, spec: KINDS[kind].spec(document, "spec"), document };
+  const annotations = edits && annotationEdits(edits, "metadata.annotations");
+  return { labels, annotations, spec: KINDS[kind].spec(document, "spec"), document };
 }
 
 export function labelChange<K extends ResourceKind>(

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { AnnotationEdits } from "../../contracts/resources/annotation_edits.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import {
   CONFLICT_RETRIES_MAX,
@@ -93,6 +94,7 @@ async function retryUntilWritten<T>(
  * @param fields Returns the fields to set, or null if the resource already has the wanted values. If the reply to a
  * write is lost, `fields` is called again with the reread resource. If it then returns null, the write counts as
  * successful
+ * @param annotations Edits to make in the same write
  */
 export function changeFields<K extends ResourceKind>(
   verb: string,
@@ -100,13 +102,16 @@ export function changeFields<K extends ResourceKind>(
   kind: K,
   name: string,
   fields: (stored: ResourceOf[K]) => SpecMembers<K> | null,
+  annotations?: AnnotationEdits,
 ): Promise<{ readonly resource: ResourceOf[K]; readonly changed: boolean } | null> {
   let maybeWritten = false;
   return retryOnConflict(verb, store, kind, name, async (stored, tryWrite) => {
     if (stored === null) return null;
     const members = fields(stored);
     if (members === null) return { resource: stored, changed: maybeWritten };
-    const written = await tryWrite(() => store.changeSpec(kind, name, members, stored.metadata.resourceVersion));
+    const written = await tryWrite(() =>
+      store.changeSpec(kind, name, members, stored.metadata.resourceVersion, annotations)
+    );
     if (written === "unknown") maybeWritten = true;
     else if (written.ok) return { resource: written.resource, changed: true };
     return "retry";

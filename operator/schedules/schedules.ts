@@ -13,6 +13,7 @@ import { sameJson } from "../../fleet/resources/same_json.ts";
 import { pastTicksIn, readAndPlan, tickRecords } from "../../fleet/schedules/past_ticks.ts";
 import { RUN_CLAIM_MS } from "../../fleet/schedules/schedule_plan.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
+import { scheduledStarter } from "../../fleet/tasks/starter.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import type { Recorder } from "../history/records.ts";
 import { wasObserved } from "../runtime/observe.ts";
@@ -128,7 +129,7 @@ export class Schedules {
     // before the claim expires.
     if (create !== undefined && time.nowMs() - nowMs < RUN_CLAIM_MS / 2) {
       const labels = { [SCHEDULE_UID_LABEL]: schedule.metadata.uid };
-      const annotations = { [STARTED_BY_ANNOTATION]: `schedule ${name}` };
+      const annotations = { [STARTED_BY_ANNOTATION]: scheduledStarter({ ...schedule, status }) };
       const created = await store.create("TaskRun", {
         name: create,
         labels,

@@ -154,6 +154,16 @@ function testWrites(test: RegisterTest): void {
     assertEquals(await store.changeSpec("AgentRelease", "other", {}, "1"), { ok: false, why: "not-found" });
   });
 
+  test("changeSpec() edits annotations in the same write", async (store) => {
+    const input = { name: "stable", labels: {}, annotations: { kept: "1", dropped: "2" }, spec: SPEC };
+    const { resourceVersion } = made(await store.create("AgentRelease", input)).metadata;
+    const edits = { added: "3", dropped: null };
+    const { metadata, spec } = made(
+      await store.changeSpec("AgentRelease", "stable", { paused: true }, resourceVersion, edits),
+    );
+    assertEquals([metadata.annotations, spec.paused], [{ kept: "1", added: "3" }, true]);
+  });
+
   test("changeSpec() removes a member that is given as undefined", async (store) => {
     const spec = { groups: ["edge"], hold: { reason: "audit", until: "2030-01-01T00:00:00.000Z" } };
     const { metadata } = made(await store.create("Device", { name: "d1", labels: {}, spec }));

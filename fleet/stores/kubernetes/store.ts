@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { withEdits } from "../../../contracts/resources/annotation_edits.ts";
+import { type AnnotationEdits, withEdits } from "../../../contracts/resources/annotation_edits.ts";
 import { type FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { KINDS, qualifiedName } from "../../kinds/registry.ts";
@@ -146,9 +146,16 @@ export class KubernetesStore implements ResourceStore {
     name: string,
     members: SpecMembers<K>,
     resourceVersion: string,
+    annotations?: AnnotationEdits,
   ): Promise<StoreWrite<K>> {
     const claim = { ...NO_CLAIM, spec: Object.keys(members) };
-    return this.#rewrite(kind, name, resourceVersion, claim, (stored, spec) => specChange(kind, stored, spec, members));
+    return this.#rewrite(
+      kind,
+      name,
+      resourceVersion,
+      claim,
+      (stored, spec) => specChange(kind, stored, spec, members, annotations),
+    );
   }
 
   replaceLabels<K extends ResourceKind>(

@@ -19,6 +19,7 @@ import {
   runName,
 } from "../../../fleet/schedules/schedule_plan.ts";
 import { readTicks, tickText } from "../../../fleet/schedules/ticks.ts";
+import { requestedBy } from "../../../fleet/tasks/starter.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
@@ -145,7 +146,7 @@ async function runNowCommand(
   const impact = { task: `${name}-*`, ...preview };
   context.onForecast?.({ effects: [taskEffect(impact)] });
   await confirmTasks([impact], options, terminal);
-  const task = dryRun ? null : await requestRun(schedule, fleet);
+  const task = dryRun ? null : await requestRun(schedule, context);
   const resource = qualifiedName(KIND, name);
   if (output === "json") await terminal.out(printableJson({ dryRun, schedule: name, task, ...preview }));
   else if (dryRun) await say(terminal, `${resource} (dry run)\n${renderTaskPreview(preview, terminal.paint)}`);
@@ -172,7 +173,7 @@ async function whyNotNow(schedule: TaskSchedule, fleet: FleetAccess): Promise<st
 }
 
 /** Requests a run by setting `spec.runRequestedAt` on the schedule. Returns the name that the run will have. */
-async function requestRun({ metadata }: TaskSchedule, fleet: FleetAccess): Promise<string> {
+async function requestRun({ metadata }: TaskSchedule, { author, fleet }: CommandContext): Promise<string> {
   // Never date the request before the schedule's creation, or the operator would ignore it. The creation time can lie
   // in the future if it came from a Kubernetes API server whose clock is ahead of the NATS server's.
   const dueAt = new Date(Math.max(fleet.nowMs(), Date.parse(metadata.creationTimestamp))).toISOString();
@@ -184,7 +185,7 @@ async function requestRun({ metadata }: TaskSchedule, fleet: FleetAccess): Promi
       throw changedSincePreviewError();
     }
     return { runRequestedAt: dueAt };
-  });
+  }, requestedBy(author, dueAt));
   if (result === null) throw changedSincePreviewError();
   return runName(metadata, { dueAt, manual: true });
 }

@@ -1,5 +1,6 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { planSchedule } from "../../../fleet/schedules/schedule_plan.ts";
+import { scheduledStarter } from "../../../fleet/tasks/starter.ts";
 import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";
@@ -14,7 +15,10 @@ async function open() {
   await fleet.device("device-1", ["demo"], status, { canary: "true" });
   await fleet.device("device-2", ["demo"], status);
   const run = (line: string, text = MANIFEST) =>
-    runLine(fleet, line, { readInput: () => Promise.resolve(new TextEncoder().encode(text)) });
+    runLine(fleet, line, {
+      readInput: () => Promise.resolve(new TextEncoder().encode(text)),
+      environment: (name) => name === "USER" ? "ada" : undefined,
+    });
   const stored = async () => {
     const schedule = await fleet.store.get("TaskSchedule", "saturday");
     assert(schedule !== null);
@@ -67,6 +71,22 @@ Deno.test("a suspension survives apply until the schedule is resumed", async () 
   assertStringIncludes((await run("schedule suspend saturday")).out, "unchanged (already suspended)");
   assertStringIncludes((await run("schedule resume saturday")).err, "Sat 2026-06-06 23:00 UTC");
   assertEquals((await stored()).spec.suspend, false);
+});
+
+Deno.test("run-now names its author for that one task, and adds nothing to the spec that 0.5.0 lacks", async () => {
+  const { run, stored } = await open();
+  await run("apply -f -");
+  const { spec } = await stored();
+  await run("schedule run-now saturday --yes");
+  await run("apply -f -");
+  const requested = await stored();
+  assertEquals(requested.spec, { ...spec, runRequestedAt: ago(0) });
+  const starterAt = (runRequestedAt: string) => {
+    const schedule = { ...requested, spec: { ...spec, runRequestedAt } };
+    return scheduledStarter({ ...schedule, status: planSchedule(schedule, null, Date.parse(runRequestedAt)).status });
+  };
+  assertEquals([starterAt(ago(0)), starterAt(ago(-1_000))], ["ada", "schedule saturday"]);
+  assert(!(await run("describe schedule saturday")).out.includes("run-requested-by"));
 });
 
 Deno.test("run-now asks first, names the run that the operator creates, and refuses a second one", async () => {
