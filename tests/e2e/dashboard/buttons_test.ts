@@ -4,10 +4,11 @@ import { REBOOT_V1 } from "../../../contracts/updater/reboot.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { isStable } from "../../../contracts/rollouts/rollout_record.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
-import { KIND_PATHS, resourcePath } from "../../../dashboard/parts/markup.ts";
+import { resourcePath } from "../../../dashboard/parts/markup.ts";
 import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/server.ts";
 import { readRollouts } from "../../../fleet/access/read_buckets.ts";
 import { releaseProgress } from "../../../fleet/releases/kind.ts";
+import { starterOf } from "../../../fleet/tasks/starter.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
 import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
@@ -17,6 +18,7 @@ import { startControlPlane } from "../../../testing/servers/nats/control_plane.t
 import { STEADY_WATCH } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { browserTest, sees } from "./browser.ts";
+import { pressButton, readDialog } from "./dialogs.ts";
 import { MARKUP, personalDashboard } from "./built_dashboards.ts";
 
 const OWN_FORM = { "sec-fetch-site": "same-origin" };
@@ -35,15 +37,18 @@ browserTest("one's own dashboard", async (page, t) => {
   await using plane = await startControlPlane();
   const world = await InProcessFleet.open({ connect: () => plane.connect("operator", STEADY_WATCH) });
   await using _ = { [Symbol.asyncDispose]: () => world.close() };
-  const stopOperator = await world.operator({ bounds: DEFAULT_BOUNDS });
+  // By default, a task without capable devices waits half a minute for their reports before it ends.
+  const stopOperator = await world.operator({ bounds: DEFAULT_BOUNDS, taskSettleMs: 1_000 });
   await using dashboard = await personalDashboard(plane);
   const { origin } = new URL(dashboard.url);
   const open = (path: string) => page.goto(origin + path);
   const release = async () => (await world.store.get("AgentRelease", "agent"))?.spec;
   const device = async (name: string) => (await world.store.get("Device", name))?.spec;
-  const unpressed = new Set([...Object.values(ACTIONS).flat(), APPLY, START_RUN].map((action) => actionPath(action)));
-  // By keyboard, which every button must support.
-  const enter = (text: string) => page.locator(".button", { hasText: new RegExp(`^${text}`) }).first().press("Enter");
+  // The restart of a container needs an agent's services, so containers_test.ts does the same for that button.
+  const actions = [...Object.values(ACTIONS).flat(), APPLY, START_RUN].map((action) => actionPath(action));
+  const [neverRepeated, neverOutdated] = [new Set(actions), new Set(actions)];
+  const currentAction = () => /\/actions\/[\w-]+/.exec(page.url())?.[0] ?? "";
+  const enter = (text: string) => pressButton(page, text);
 
   async function ask(label: string, fields: Record<string, string> = {}): Promise<void> {
     await enter(`${label}…`);
@@ -51,7 +56,7 @@ browserTest("one's own dashboard", async (page, t) => {
     if (Object.keys(fields).length > 0) await enter("Preview");
   }
 
-  const previewId = () => page.locator("[name=confirmed]").inputValue();
+  const previewId = async () => (await readDialog(page, "Yes, ")).previewId;
 
   /** Changes a resource as a colleague would, in a way that affects no device. */
   async function relabel(kind: ResourceKind, name: string): Promise<void> {
@@ -69,39 +74,54 @@ browserTest("one's own dashboard", async (page, t) => {
       .map(({ metadata: { generation, labels, uid } }) => JSON.stringify([uid, generation, labels])).sort();
   }
 
-  /** Confirms the preview on the page, and then sends the same confirmation again and reloads its result. */
-  async function confirmTwice(...result: string[]): Promise<unknown[]> {
-    const [url, form] = [page.url(), { confirmed: await previewId() }];
-    const shown = await page.innerText(".dialog code");
+  async function confirm(...result: string[]) {
     await enter("Yes");
-    await page.waitForURL(`**?result=${form.confirmed}`);
-    await sees(page, ".dialog", ...result);
-    const after = await edits();
-    const again = await page.request.post(url, { form, headers: OWN_FORM });
-    assertEquals(again.url(), page.url());
-    await page.reload();
-    await sees(page, ".dialog", ...result);
-    if (result.includes("Done")) assertEquals(await page.innerText(".dialog code"), shown);
-    assertEquals(await edits(), after);
-    return after;
+    return await readDialog(page, ...result);
   }
 
-  /** Presses a button, first after somebody else's change to the resource of the page, and then for good. */
+  /** Confirms the preview on the page, and then sends the same confirmation again and reloads its result. */
+  async function confirmTwice(...result: string[]): Promise<void> {
+    const [url, { command, previewId: confirmed }] = [page.url(), await readDialog(page, "Yes, ")];
+    await confirm(...result);
+    const after = await edits();
+    const again = await page.request.post(url, { form: { confirmed }, headers: OWN_FORM, maxRedirects: 0 });
+    assertEquals(new URL(again.headers().location ?? "", url).href, page.url());
+    await page.reload();
+    const reloaded = await readDialog(page, ...result);
+    assertEquals(await edits(), after);
+    if (!result.includes("Done")) return;
+    assertEquals(reloaded.command, command);
+    neverRepeated.delete(currentAction());
+  }
+
+  /** Confirms a preview that somebody else's change to `name` has outdated. Nothing may happen. */
+  async function confirmOutdated(
+    name: string,
+    text: string,
+    send: (...result: string[]) => Promise<unknown> = confirm,
+  ) {
+    const before = await edits();
+    await send(`${name} changed since your preview`, text);
+    assertEquals(await edits(), before);
+    neverOutdated.delete(currentAction());
+  }
+
+  /**
+   * Presses a button, and confirms it. The first time for each action, that happens after somebody else's change to its
+   * resource, and then twice for good.
+   */
   async function press(label: string, preview: string, fields: Record<string, string> = {}): Promise<void> {
-    const [, folder, name = ""] = /(\/\w+)\/([\w-]+)$/.exec(new URL(page.url()).pathname) ?? [];
-    const kind = RESOURCE_KINDS.find((kind) => KIND_PATHS[kind] === folder);
     await ask(label, fields);
-    await sees(page, ".dialog:has([name=confirmed])", preview);
-    assertEquals(await page.locator(".injected").count(), 0);
-    unpressed.delete(/\/actions\/[\w-]+/.exec(page.url())?.[0] ?? "");
-    if (kind !== undefined) {
+    await readDialog(page, "Yes, ", preview);
+    const name = /\/actions\/[\w-]+\/([\w-]+)/.exec(page.url())?.[1] ?? "";
+    const kind = RESOURCE_KINDS.find((kind) => ACTIONS[kind].some((action) => actionPath(action) === currentAction()));
+    if (kind !== undefined && neverOutdated.has(currentAction())) {
       await relabel(kind, name);
-      const before = await edits();
-      assertEquals(await confirmTwice(`${name} changed since your preview`, preview), before);
+      await confirmOutdated(name, preview);
     }
-    await confirmTwice("Done");
+    await (neverRepeated.has(currentAction()) ? confirmTwice : confirm)("Done");
     await enter("Continue");
-    await page.locator("[data-poll-ms]").waitFor();
+    assert(await page.evaluate("document.body.dataset.pollMs"));
   }
 
   await t.step("requires its key, and then removes it from the address", async () => {
@@ -267,8 +287,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await edit("typo", (text) => text.replace(/^ +(uid|generation):.*\n/gm, "").replace("Seconds: 0", "Seconds: 1"));
     await sees(page, ".dialog", "change no containers");
     await world.deployment("typo", { ...shop, podmanV0: { containers: [{ name: "app", image: "r.example/new:2" }] } });
-    const before = await edits();
-    assertEquals(await confirmTwice("typo changed since your preview", "r.example/new:2"), before);
+    await confirmOutdated("typo", "r.example/new:2", confirmTwice);
     await world.untilDeployment("typo", { ready: 2 });
   });
 
@@ -372,6 +391,11 @@ browserTest("one's own dashboard", async (page, t) => {
     await press("Resume", "next tick");
     await press("Run now", "(dry run)");
     await sees(page, "#history", "run-now");
+    const requested = await waitUntil(
+      "the schedule's task",
+      async () => (await world.store.list("TaskRun")).find(({ metadata }) => metadata.name.startsWith("os-")),
+    );
+    assertEquals(starterOf(requested), `${MARKUP} (login admin@admins)`);
     await open("/runs");
     await press("Start a task", "--group=edge --group=lab", { Name: "once", Groups: "edge, lab" });
     await sees(page, "#ended-runs", "once");
@@ -384,7 +408,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await ask("Start a task", { Name: "taken", Groups: "edge" });
     await previewId();
     await world.store.create("TaskRun", { name: "taken", labels: {}, spec: runSpec({ allowedGroups: ["none"] }) });
-    await confirmTwice("taken changed since your preview", "already exists");
+    await confirmOutdated("taken", "already exists");
   });
 
   await t.step("starts no task if a device has joined its group since the preview", async () => {
@@ -392,7 +416,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await ask("Start a task", { Name: "wider", Groups: "annex" });
     await previewId();
     await world.store.create("Device", { name: "newcomer", labels: {}, spec: { groups: ["annex"] } });
-    await confirmTwice("taskrun/wider changed since your preview", "newcomer");
+    await confirmOutdated("The effect on the devices of taskrun/wider", "newcomer");
     assertEquals(await world.store.get("TaskRun", "wider"), null);
   });
 
@@ -432,7 +456,10 @@ browserTest("one's own dashboard", async (page, t) => {
       await press("Delete", "(dry run)");
       assertEquals(await world.store.get(kind, name), null);
     }
-    assertEquals([...unpressed], []);
+  });
+
+  await t.step("has sent each action twice, reloaded its result, and confirmed it after somebody else's change", () => {
+    assertEquals([[...neverRepeated], [...neverOutdated]], [[], []]);
   });
 
   await t.step("tells an open tab that its key is gone", async () => {
