@@ -4,7 +4,7 @@
  *     ./dev deno run -A tests/e2e/dashboard/screenshots.ts FOLDER [PATH...]
  *
  * Without a path, it photographs the top of the front page on a calmer night. `docs/dashboard.png` is a copy of
- * `now-1280-light.png` from such a run.
+ * `now-1280-light.png` from such a run, on a machine with the font Inter.
  *
  * @module
  */
