@@ -14,20 +14,24 @@ import { buildBaseline } from "../measure/baseline.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "../measure/bench_directory.ts";
 import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
 import { alignColumns } from "../measure/render_figures.ts";
+import type { Cost } from "./cost.ts";
 import { SIZE_MIN } from "./everyday_fleet.ts";
 import { type CostsRun, measureEverydayWork, TODAY } from "./everyday_work.ts";
-import type { Cost } from "./metered_fleetctl.ts";
 
 const SIZES_DEFAULT = "10,2000,20000";
 /** Release 0.5.0. */
 const BASELINE_DEFAULT = "20a0bbae";
 const OPEN_MAX_S = 3_600;
+/** The dashboard repeats its checks once in this time, in s. */
+const OPEN_S = 52;
+/** In a fleet of more devices, 0.5.0 repeats its largest read only about once a minute. */
+const SLOW_READS_ABOVE = 5_000;
 
 const USAGE = `usage: ./dev bench costs [OPTIONS]
 
   --sizes N,...      devices in each fleet, at least ${SIZE_MIN}; default: ${SIZES_DEFAULT}
   --baseline COMMIT  the fleetctl to compare with; default: ${BASELINE_DEFAULT}, which is 0.5.0
-  --seconds S        how long a page stays open; default: 60 to 600, so that the dashboard repeats its rarest read
+  --seconds S        how long an open page is measured; default: ${OPEN_S}, and three times that above ${SLOW_READS_ABOVE} devices
 
 Needs GNU time. Ends with one line of JSON.
 `;
@@ -47,11 +51,6 @@ interface CostsRequest {
   readonly baselineRevision: string;
 }
 
-/** The dashboard reuses its findings about images for two seconds per device, and for less than ten minutes. */
-function defaultOpenS(size: number): number {
-  return Math.min(600, 60 + 2 * size);
-}
-
 /** Returns a message if the command line is wrong. */
 export function parseCostsArgs(args: readonly string[]): CostsRequest | string {
   try {
@@ -65,7 +64,8 @@ export function parseCostsArgs(args: readonly string[]): CostsRequest | string {
     });
     const fleets = sizes.split(",").map((text) => {
       const size = wholeNumber("sizes", text, FLEET_SIZE_MAX, SIZE_MIN);
-      return { size, openS: seconds === undefined ? defaultOpenS(size) : wholeNumber("seconds", seconds, OPEN_MAX_S) };
+      if (seconds !== undefined) return { size, openS: wholeNumber("seconds", seconds, OPEN_MAX_S) };
+      return { size, openS: size > SLOW_READS_ABOVE ? 3 * OPEN_S : OPEN_S };
     });
     return { fleets, baselineRevision: baseline };
   } catch (error) {
@@ -78,7 +78,10 @@ export function parseCostsArgs(args: readonly string[]): CostsRequest | string {
 export function renderCosts(size: number, costs: Costs, baselineName: string): string {
   const figures = Object.keys(HEADINGS) as (keyof Cost)[];
   const rows = Object.entries(costs).map(([work, byBuild]) => {
-    const show = (build: string, figure: keyof Cost) => renderNumber(byBuild[build]?.[figure] ?? NaN);
+    const show = (build: string, figure: keyof Cost) => {
+      const value = byBuild[build]?.[figure] ?? NaN;
+      return renderNumber(figure === "roundTrips" ? Math.round(value) : value);
+    };
     return [work, ...figures.map((figure) => `${show(TODAY, figure)} (${show(baselineName, figure)})`)];
   });
   return alignColumns([[`${size} devices`, ...Object.values(HEADINGS)], ...rows]).map((line) => `${line}\n`).join("");

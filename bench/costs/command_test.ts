@@ -3,7 +3,7 @@ import { parseCostsArgs, renderCosts } from "./command.ts";
 
 Deno.test("parseCostsArgs() keeps a page open for longer on a larger fleet, unless it is told how long", () => {
   assertEquals(parseCostsArgs([]), {
-    fleets: [{ size: 10, openS: 80 }, { size: 2_000, openS: 600 }, { size: 20_000, openS: 600 }],
+    fleets: [{ size: 10, openS: 52 }, { size: 2_000, openS: 52 }, { size: 20_000, openS: 156 }],
     baselineRevision: "20a0bbae",
   });
   assertEquals(parseCostsArgs(["--sizes=300", "--seconds=5", "--baseline=main"]), {

@@ -28,6 +28,8 @@ const FAILING = "monitor";
 const DEPLOYMENTS = ["pos", "stock", "signage", "printer", FAILING];
 const DEVICES_PER_SITE = 4;
 const PACKAGE_LISTS = 40;
+/** The operator marks a silent device as offline after this long, in ms, which saves most of the usual wait. */
+const STALE_AFTER_MS = 50_000;
 
 const numberOf = (deviceId: string) => Number(deviceId.replace(/\D+/, ""));
 const isOff = (deviceId: string) => numberOf(deviceId) % 33 === 5;
@@ -82,6 +84,18 @@ export function manifestOf(name: string, tag: string): string {
   return JSON.stringify({ apiVersion: API_VERSION, kind: "FleetDeployment", metadata: { name }, spec });
 }
 
+/** Writes the manifests of new devices twice: as a folder with a file for each, and as one file. */
+export async function writeDeviceManifests(parent: string, count: number): Promise<{ folder: string; file: string }> {
+  const folder = await Deno.makeTempDir({ dir: parent });
+  const documents = deviceIds(count).map((id) => {
+    const metadata = { name: `new-${id}`, labels: DETAILS.labels(id) };
+    return JSON.stringify({ apiVersion: API_VERSION, kind: "Device", metadata, spec: { groups: ["spare"] } });
+  });
+  await forEachInTurn(documents.entries(), ([index, text]) => Deno.writeTextFile(`${folder}/${index}.yaml`, text));
+  await Deno.writeTextFile(`${folder}.yaml`, documents.join("\n---\n"));
+  return { folder, file: `${folder}.yaml` };
+}
+
 export interface EverydayFleet extends ScriptedFleet {
   /** Connects directly, so that no meter counts it. */
   readonly admin: FleetctlProgram;
@@ -110,7 +124,8 @@ export async function startEverydayFleet(
   stack: AsyncDisposableStack,
   { directory, report, size }: Pick<FleetRun, "directory" | "report" | "size">,
 ): Promise<EverydayFleet> {
-  const scripted = await startScriptedFleet(stack, { directory, size, details: DETAILS });
+  const bounds = { staleAfterMs: STALE_AFTER_MS };
+  const scripted = await startScriptedFleet(stack, { directory, size, details: DETAILS }, { bounds });
   const { broker, devices, operator, signal } = scripted;
   const fleet = { ...scripted, admin: await FleetctlProgram.create(loginOf(broker)) };
   report("package lists, a release and a task");
@@ -125,19 +140,17 @@ export async function startEverydayFleet(
     until("the task to end", async () => (await operator.store.get("TaskRun", "patch"))?.status?.completedAt),
   ]);
   await change(fleet, "secret set api-token --group edge", "first-token");
-  for (const name of DEPLOYMENTS) {
-    report(`deploying ${name}`);
-    await rollOut(fleet, name, "1.0");
-  }
+  report("deployments");
+  await Promise.all(DEPLOYMENTS.map((name) => rollOut(fleet, name, "1.0")));
   return fleet;
 }
 
-/** Switches off 3% of the devices and lets one deployment fail on 0.5%, and resolves when the operator has noticed. */
+/** Lets one deployment fail on 0.5% of the devices, and switches off 3%. Resolves when the failures are counted. */
 export async function causeTrouble({ devices, operator: { bus, store } }: EverydayFleet): Promise<void> {
-  const [off, failing] = [deviceIds(devices.size).filter(isOff), deviceIds(devices.size).filter(isFailing)];
+  const ids = deviceIds(devices.size);
   const uid = (await store.get("FleetDeployment", FAILING))?.metadata.uid ?? "";
   const reports = await bus.bucket(BUCKETS.deploymentStatus);
-  await forEachInTurn(failing, async (id) => {
+  await forEachInTurn(ids.filter(isFailing), async (id) => {
     const key = deploymentStatusKey(id, uid);
     const report = JSON.parse(new TextDecoder().decode((await reports.get(key))?.value));
     const [app] = report.containers;
@@ -145,10 +158,14 @@ export async function causeTrouble({ devices, operator: { bus, store } }: Everyd
     const failure = { phase: "failed", reason: "StartFailed", error: "it does not start", failedContainer: app.name };
     await reports.put(key, bytesOf({ ...report, ...failure }));
   });
-  for (const id of off) devices.switchOff(id);
+  for (const id of ids.filter(isOff)) devices.switchOff(id);
   await until("the failures", async () => (await store.get("FleetDeployment", FAILING))?.status?.failed);
+}
+
+/** Resolves when the operator has noticed the devices that {@link causeTrouble} has switched off. */
+export async function untilOffline({ devices, operator: { store } }: EverydayFleet): Promise<void> {
   await forEachInTurn(
-    off,
+    deviceIds(devices.size).filter(isOff),
     (id) => until(`${id} to be offline`, async () => (await store.get("Device", id))?.status?.liveness === "Stale"),
   );
 }

@@ -7,12 +7,21 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
 import type { FleetRun } from "../fleet/processes.ts";
 import { deviceIds } from "../fleet/simulated_device.ts";
-import { causeTrouble, type EverydayFleet, manifestOf, rollOut, startEverydayFleet } from "./everyday_fleet.ts";
-import { type Cost, MeteredFleetctl } from "./metered_fleetctl.ts";
+import { type Cost, withRareReads } from "./cost.ts";
+import {
+  causeTrouble,
+  manifestOf,
+  rollOut,
+  startEverydayFleet,
+  untilOffline,
+  writeDeviceManifests,
+} from "./everyday_fleet.ts";
+import { MeteredFleetctl } from "./metered_fleetctl.ts";
 
 export const TODAY = "today";
 const [DEVICE = ""] = deviceIds(1);
 const ROLLOUT_MAX_S = 60;
+const MANIFESTS = 4_000;
 
 interface Command {
   readonly args: readonly string[];
@@ -53,8 +62,16 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   "task run": command("task run again --group edge --dry-run", /dry run/),
 };
 
-/** They are loaded in this order, after the front page. */
+/** The same manifests as a folder and as one file. */
+async function bulkApplies(directory: string): Promise<typeof COMMANDS> {
+  const { file, folder } = await writeDeviceManifests(directory, MANIFESTS);
+  const apply = (path: string) => ({ args: ["apply", "-f", path, "--dry-run"], answer: /dry run/ });
+  return { [`apply, a folder of ${MANIFESTS} devices`]: apply(folder), "apply, the same in one file": apply(file) };
+}
+
+/** They are loaded in this order. */
 const PAGES = [
+  "/",
   "/devices",
   "/devices?by=site",
   `/devices/${DEVICE}`,
@@ -77,50 +94,51 @@ export interface CostsRun extends Pick<FleetRun, "directory" | "report" | "size"
 }
 
 async function measureCommands(builds: readonly MeteredFleetctl[], commands: typeof COMMANDS, { record }: CostsRun) {
-  for (const build of builds) {
-    await build.warmUp();
-    for (const [work, { answer, args, stdin }] of Object.entries(commands)) {
+  for (const [work, { answer, args, stdin }] of Object.entries(commands)) {
+    await Promise.all(builds.map(async (build) => {
       const { cost, err, out } = await build.run(args, stdin);
       record(work, build.name, answer.test(out + err) ? cost : `it printed "${(err + out).slice(0, 500)}"`);
-    }
+    }));
   }
-}
-
-/** Both builds watch the same rollout. */
-async function measureRollout(builds: readonly MeteredFleetctl[], fleet: EverydayFleet, { openS, record }: CostsRun) {
-  await using stack = new AsyncDisposableStack();
-  const path = "/deployments/pos";
-  const opened = await Promise.all(builds.map(async (build) => {
-    const [dashboard] = await build.openDashboard(stack, path);
-    return { name: build.name, dashboard };
-  }));
-  const ended = rollOut(fleet, "pos", "1.1", Math.min(openS, ROLLOUT_MAX_S) * 1_000);
-  await Promise.all(opened.map(async ({ dashboard, name }) => {
-    record(`open ${path}, a minute of its rollout`, name, await dashboard.keepOpen(path, ended));
-  }));
 }
 
 async function measurePages(builds: readonly MeteredFleetctl[], { record }: CostsRun) {
-  for (const build of builds) {
-    await using stack = new AsyncDisposableStack();
-    await build.warmUp();
-    const [dashboard, start] = await build.openDashboard(stack, "/");
-    record("dashboard's start and page /", build.name, start);
-    for (const path of PAGES) record(`page ${path}`, build.name, await dashboard.load(path));
-  }
-}
-
-async function measureQuietPage(builds: readonly MeteredFleetctl[], { openS, record }: CostsRun) {
   await Promise.all(builds.map(async (build) => {
     await using stack = new AsyncDisposableStack();
-    const [dashboard] = await build.openDashboard(stack, "/");
-    record("open /, a quiet minute", build.name, await dashboard.keepOpen("/", sleep(openS * 1_000)));
+    const [dashboard, start] = await build.startDashboard(stack);
+    record("dashboard's start", build.name, start);
+    for (const path of PAGES) record(`page ${path}`, build.name, await dashboard.load(path));
   }));
 }
 
-/** Both builds read the same fleet, which today's operator runs. */
+interface OpenPage {
+  readonly path: string;
+  readonly work: string;
+  /** The page is open meanwhile, but is not measured yet. */
+  readonly prepare?: () => Promise<unknown>;
+  readonly measured: () => Promise<unknown>;
+}
+
+async function measureOpenPage(builds: readonly MeteredFleetctl[], page: OpenPage, run: CostsRun) {
+  const { measured, path, prepare, work } = page;
+  await using stack = new AsyncDisposableStack();
+  const opened = await Promise.all(builds.map(async (build) => {
+    const [dashboard] = await build.startDashboard(stack);
+    return { name: build.name, dashboard, firstLoad: await dashboard.load(path) };
+  }));
+  const prepared = prepare?.();
+  if (prepared) await Promise.all(opened.map(({ dashboard }) => dashboard.keepOpen(path, prepared)));
+  const ended = measured();
+  await Promise.all(opened.map(async ({ dashboard, firstLoad, name }) => {
+    const minute = await dashboard.keepOpen(path, ended);
+    // The baseline is charged only with what it was seen to read.
+    run.record(`open ${path}, ${work}`, name, name === TODAY ? withRareReads(minute, firstLoad, run) : minute);
+  }));
+}
+
+/** Both builds read the same fleet at the same time, and today's operator runs it. */
 export async function measureEverydayWork(run: CostsRun): Promise<void> {
-  const { baseline, report } = run;
+  const { baseline, directory, openS, report } = run;
   await using stack = new AsyncDisposableStack();
   const fleet = await startEverydayFleet(stack, run);
   const builds = [
@@ -129,14 +147,23 @@ export async function measureEverydayWork(run: CostsRun): Promise<void> {
   ];
   await measureCommands(builds, WHILE_ALL_IS_WELL, run);
   report("an open page during a rollout");
-  await measureRollout(builds, fleet, run);
-  report("waiting for devices to be offline");
+  await measureOpenPage(builds, {
+    path: "/deployments/pos",
+    work: "a minute of its rollout",
+    measured: () => rollOut(fleet, "pos", "1.1", Math.min(openS, ROLLOUT_MAX_S) * 1_000),
+  }, run);
+  report("an open page on the quiet fleet, once some devices are offline");
   await causeTrouble(fleet);
+  await measureOpenPage(builds, {
+    path: "/",
+    work: "a quiet minute",
+    prepare: () => untilOffline(fleet),
+    measured: () => sleep(openS * 1_000),
+  }, run);
   report("commands");
-  await measureCommands(builds, COMMANDS, run);
+  await measureCommands(builds, { ...COMMANDS, ...await bulkApplies(directory) }, run);
   report("pages");
   await measurePages(builds, run);
-  report("an open page on the quiet fleet");
-  await measureQuietPage(builds, run);
+  report("done");
   fleet.signal.throwIfAborted();
 }

@@ -5,6 +5,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { DASHBOARD_POLL_MS } from "../../dashboard/model/live_fleet.ts";
+import { shell } from "../../lib/shell_command.ts";
 import { FleetctlProgram, type RunningDashboard } from "../../testing/fleetctl/fleetctl_program.ts";
 import type { ProgramResult } from "../../testing/run_program.ts";
 import { type Link, type Relay, startSlowLink } from "../../testing/servers/slow_link.ts";
@@ -12,18 +13,12 @@ import { cpuS, memoryOf, MIB, nowS } from "../fleet/meters.ts";
 import { type Broker, loginOf, until } from "../fleet/processes.ts";
 import { cookieFor, Poller } from "../fleet/watched_fleet.ts";
 import { forgetPeak } from "../measure/process_memory.ts";
+import { type Cost, perMinute } from "./cost.ts";
 
 /** 1 Gbit/s. Without a delay, requests that are sent together would count as several round trips. */
 const LINK: Link = { bytesPerMs: 125_000, roundTripMs: 20 };
 /** A dashboard has finished its reads once it uses no more than this in that time. */
 const IDLE = { forMs: 500, cpuS: 0.05, receivedMib: 0.05 };
-
-export interface Cost {
-  readonly cpuS: number;
-  readonly peakMib: number;
-  readonly receivedMib: number;
-  readonly roundTrips: number;
-}
 
 /** Returns a function that tells what has crossed the link since this call. */
 function countFromNow(link: Relay): () => Pick<Cost, "receivedMib" | "roundTrips"> {
@@ -39,13 +34,15 @@ export class MeteredFleetctl {
     const link = stack.use(await startSlowLink(broker.server.port, LINK));
     const directory = await Deno.makeTempDir({ dir: broker.server.directory });
     const servers = [`tls://127.0.0.1:${link.port}`];
-    const program = await FleetctlProgram.create({ ...loginOf(broker), directory, servers, program: path });
+    // The builds would displace each other from a shared cache of compiled code.
+    const wrapper = `${directory}/fleetctl`;
+    await Deno.writeTextFile(wrapper, `#!/bin/sh\n${shell`DENO_DIR=${directory} exec ${path}`} "$@"\n`, {
+      mode: 0o700,
+    });
+    const program = await FleetctlProgram.create({ ...loginOf(broker), directory, servers, program: wrapper });
+    // The first run fills that cache.
+    await program.run(["get", "releases"]);
     return new MeteredFleetctl(name, program, link);
-  }
-
-  /** Fills the cache of compiled code, which the other build may have displaced. */
-  async warmUp(): Promise<void> {
-    await this.program.run(["get", "releases"]);
   }
 
   async run(args: readonly string[], stdin?: string): Promise<ProgramResult & { readonly cost: Cost }> {
@@ -57,15 +54,14 @@ export class MeteredFleetctl {
     return { ...result, cost: { cpuS: userS + systemS, peakMib: peakKib / 1_024, ...crossed() } };
   }
 
-  /** Starts the dashboard and loads one page. The cost is that of both. */
-  async openDashboard(stack: AsyncDisposableStack, path: string): Promise<[MeteredDashboard, Cost]> {
+  /** Starts the dashboard, and resolves when it has read the resources. */
+  async startDashboard(stack: AsyncDisposableStack): Promise<[MeteredDashboard, Cost]> {
     const crossed = countFromNow(this.link);
     const running = stack.use(await this.program.dashboard());
     const dashboard = new MeteredDashboard(running, await cookieFor(running.url), this.link);
+    await dashboard.untilIdle();
     const { pid } = running.child;
-    const startPeakMib = memoryOf(pid).peakMib;
-    const { peakMib } = await dashboard.load(path);
-    return [dashboard, { cpuS: cpuS(pid), peakMib: Math.max(startPeakMib, peakMib), ...crossed() }];
+    return [dashboard, { cpuS: cpuS(pid), peakMib: memoryOf(pid).peakMib, ...crossed() }];
   }
 }
 
@@ -79,7 +75,7 @@ export class MeteredDashboard {
       const response = await fetch(new URL(path, this.running.url), { headers: { cookie: this.cookie } });
       const text = await response.text();
       if (!response.ok && response.status !== 503) throw new Error(`Cannot load ${path}: status ${response.status}`);
-      await until("the dashboard to be idle", () => this.#isIdle());
+      await this.untilIdle();
       return response.ok && !/Reading…|Still reading/.test(text);
     });
     return used();
@@ -90,20 +86,16 @@ export class MeteredDashboard {
     const [used, startedS] = [this.#measureFromNow(), nowS()];
     await using _ = new Poller(new URL(path, this.running.url), DASHBOARD_POLL_MS, this.cookie);
     await ended;
-    const [{ cpuS, peakMib, receivedMib, roundTrips }, minutes] = [used(), (nowS() - startedS) / 60];
-    return {
-      cpuS: cpuS / minutes,
-      peakMib,
-      receivedMib: receivedMib / minutes,
-      roundTrips: Math.round(roundTrips / minutes),
-    };
+    return perMinute(used(), nowS() - startedS);
   }
 
-  async #isIdle(): Promise<boolean> {
+  async untilIdle(): Promise<void> {
     const { pid } = this.running.child;
-    const [beforeS, crossed] = [cpuS(pid), countFromNow(this.link)];
-    await sleep(IDLE.forMs);
-    return cpuS(pid) - beforeS <= IDLE.cpuS && crossed().receivedMib <= IDLE.receivedMib;
+    await until("the dashboard to be idle", async () => {
+      const [beforeS, crossed] = [cpuS(pid), countFromNow(this.link)];
+      await sleep(IDLE.forMs);
+      return cpuS(pid) - beforeS <= IDLE.cpuS && crossed().receivedMib <= IDLE.receivedMib;
+    });
   }
 
   #measureFromNow(): () => Cost {

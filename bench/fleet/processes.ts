@@ -96,7 +96,7 @@ export interface Operator {
   readonly store: ResourceStore;
 }
 
-export type OperatorChoice = Pick<OperatorSetup, "program" | "metrics">;
+export type OperatorChoice = Pick<OperatorSetup, "program" | "metrics" | "bounds">;
 
 /** What the operator and `fleetctl` are configured with. */
 export function loginOf({ caFile, server: { directory }, url }: Broker) {
@@ -112,7 +112,7 @@ export async function startOperator(
 ): Promise<Operator> {
   const { caFile, url } = broker;
   const login = loginOf(broker);
-  const operator = await FleetOperator.create({ ...login, ...choice, fleetSize, bounds: {} });
+  const operator = await FleetOperator.create({ ...login, bounds: {}, ...choice, fleetSize });
   const child = stack.adopt(operator.start(), () => operator.kill9());
   const auth = { kind: "password", user: login.user, password: { value: PASSWORD } } as const;
   const bus = await connectBus({ servers: [url], name: "bench", auth, tls: { caFile } });

@@ -1,0 +1,13 @@
+import { assertEquals } from "@std/assert";
+import { perMinute, withRareReads } from "./cost.ts";
+
+const cost = (each: number, peakMib: number) => ({ cpuS: each, peakMib, receivedMib: each, roundTrips: each });
+
+Deno.test("perMinute() scales all but the peak", () => {
+  assertEquals(perMinute(cost(3, 80), 30), cost(6, 80));
+});
+
+Deno.test("withRareReads() repeats the first load as often as the first read that the measurement misses", () => {
+  const total = (size: number) => withRareReads(cost(1, 80), cost(90, 200), { openS: 60, size });
+  assertEquals([10, 90, 20_000].map(total), [cost(10, 200), cost(31, 200), cost(11, 200)]);
+});
