@@ -72,6 +72,7 @@ export class BucketRoom {
       snapshot: (...args) => bucket.snapshot(...args),
       watch: (...args) => bucket.watch(...args),
       ...bucket.last && { last: bucket.last.bind(bucket) },
+      ...bucket.withoutValues && { withoutValues: bucket.withoutValues.bind(bucket) },
       create: (...args) => this.write(bucket.name, () => bucket.create(...args), () => false),
       put: (...args) => this.writeEssential(() => bucket.put(...args)),
       update: (...args) => this.writeEssential(() => bucket.update(...args)),

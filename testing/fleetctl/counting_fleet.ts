@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import type { BucketName } from "../../contracts/buckets.ts";
 import { busFleet } from "../../fleet/access/bus_fleet.ts";
+import { openStore } from "../../fleet/access/open_store.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
-import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import type { MemoryBus } from "../fakes/memory_bus.ts";
 
@@ -20,7 +20,7 @@ export async function countingFleet(bus: MemoryBus, nowMs: () => number) {
   const downloads: Download[] = [];
   const bind = bus.bucket.bind(bus);
   bus.bucket = async (name) => countDownloads(await bind(name), downloads);
-  const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
+  const store = await openStore({ bus, space: bus.space });
   const fleet: FleetAccess = { ...busFleet(bus, store, nowMs, bus.space), close: () => Promise.resolve() };
   return { fleet, downloads };
 }
