@@ -45,9 +45,23 @@ export async function listInputs(name: string): Promise<string[]> {
 export async function readInput(file: string, maxBytes = MANIFEST_MAX_BYTES): Promise<Uint8Array> {
   if (file === "-") return await readPastLimit(Deno.stdin, maxBytes);
   try {
+    // A folder can have thousands of small files, for which asynchronous calls cost more than the parsing. Other
+    // inputs, such as a pipe, may block, and must stay interruptible.
+    if (isRegularFile(file)) {
+      using opened = Deno.openSync(file, { read: true });
+      return await readPastLimit({ read: (buffer) => Promise.resolve(opened.readSync(buffer)) }, maxBytes);
+    }
     using opened = await Deno.open(file, { read: true });
     return await readPastLimit(opened, maxBytes);
   } catch (error) {
     throw inputError(`Cannot read ${file}: ${errorText(error)}`, error);
+  }
+}
+
+function isRegularFile(path: string): boolean {
+  try {
+    return Deno.statSync(path).isFile;
+  } catch {
+    return false;
   }
 }
