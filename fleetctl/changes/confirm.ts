@@ -13,6 +13,7 @@ import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, say, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { changeEffects } from "./effects.ts";
+import { isIdleChange } from "./idle_labels.ts";
 import { type FleetImpact, fleetImpact, GROUPS_FROM } from "./impact.ts";
 import { changeResources, type FleetState, withGeneration } from "./plan.ts";
 import { impactText } from "./preview.ts";
@@ -104,8 +105,11 @@ export async function predictChange<K extends ResourceKind>(
   context: CommandContext,
 ): Promise<FleetImpact> {
   const { fleet } = context;
-  const readable = await readFleet(["Device", "AgentRelease", "FleetDeployment"], context);
-  const before = [...readable, ...await readSkippedDeployments(context)];
+  // A change that nothing notices has the same impact on any fleet, even an empty one.
+  const before = await isIdleChange({ kind, names }, change, fleet.store) ? [] : [
+    ...await readFleet(["Device", "AgentRelease", "FleetDeployment"], context),
+    ...await readSkippedDeployments(context),
+  ];
   const after = changeResources(before, { kind, names }, change);
   context.onForecast?.({ effects: changeEffects(before, after, fleet.nowMs()) });
   return fleetImpact(before, after, [], fleet.nowMs(), await readRolloutSources(fleet, { before, after }));

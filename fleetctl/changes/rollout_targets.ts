@@ -160,7 +160,7 @@ function latecomersOf(
 }
 
 /** Whether an edit changes a label that the containers get, or the groups whose secrets they get. */
-function mayChangeValues({ spec }: FleetDeployment, { device, was }: TargetEdit): boolean {
+export function mayChangeValues({ spec }: FleetDeployment, { device, was }: TargetEdit): boolean {
   const { labels, secrets } = namedBy(spec.podmanV0);
   return labels.some((key) => memberOf(was?.metadata.labels, key) !== memberOf(device.metadata.labels, key)) ||
     (secrets.length > 0 && !sameJson(was?.spec.groups, device.spec.groups));

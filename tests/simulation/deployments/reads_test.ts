@@ -5,9 +5,13 @@ import { defined } from "../../../contracts/core/defined.ts";
 import { workloadKey } from "../../../contracts/history/history_workloads.ts";
 import type { Device } from "../../../contracts/membership/device_resource.ts";
 import { isStable } from "../../../contracts/rollouts/rollout_record.ts";
+import { isStaged } from "../../../fleet/kinds/staged.ts";
 import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
+import { effectiveStarts } from "../../../fleetctl/changes/confirm.ts";
+import { changesIdleLabels } from "../../../fleetctl/changes/idle_labels.ts";
 import { type FleetImpact, fleetImpact } from "../../../fleetctl/changes/impact.ts";
 import { changeResources } from "../../../fleetctl/changes/plan.ts";
+import { startLines } from "../../../fleetctl/changes/rollout_preview.ts";
 import { readRolloutSources } from "../../../fleetctl/changes/rollout_targets.ts";
 import { countingFleet } from "../../../testing/fleetctl/counting_fleet.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
@@ -86,6 +90,25 @@ containerTest("an edit of a device reads a deployment only if it can move a roll
   assertEquals(await reportsFor("label device d1 note=moved"), 4);
 });
 
+containerTest("a label that nothing uses reads no other device, unless a rollout is under way", async (world) => {
+  await running(world, 4, image("a", LABEL));
+  const othersFor = async (label: string) => {
+    const { downloads } = await fleetctl(world, `label device d1 ${label} --dry-run`);
+    return new Set(downloads.map(({ key }) => key).filter((key) => /^device\.d[^1]$/i.test(key))).size;
+  };
+  assertEquals([await othersFor("note=moved"), await othersFor("site=dock")], [0, 3]);
+  await world.apply({ paused: true });
+  await world.run(2);
+  assertEquals(await othersFor("note=moved"), 3);
+  await world.apply({ paused: false, soakSeconds: 0, targetSelector: { matchLabels: {} } });
+  await world.until("AllCurrent");
+  await world.run(2);
+  assertEquals(await othersFor("note=moved"), 0);
+  await world.apply({ targetSelector: { matchLabels: { note: "moved" } } });
+  await world.run(2);
+  assertEquals([await othersFor("note=other"), await othersFor("note=moved")], [0, 3]);
+});
+
 containerTest("secret commands read only the devices that may still use the secret", async (world) => {
   await running(world, 4, image("a", SECRET));
   assertEquals((await fleetctl(world, "secret list")).reports, 4);
@@ -129,8 +152,15 @@ function withoutStatuses(fleet: FleetAccess): FleetAccess {
 
 /** The same fleet, in which a stable rollout has had its last wave, which takes over a thousand devices. */
 function pastWaves(fleet: FleetAccess): FleetAccess {
+  const { store } = fleet;
+  const list: typeof store.list = async (kind) =>
+    (await store.list(kind)).map((one) => {
+      const rollout = isStaged(one) ? one.status?.rollout : undefined;
+      return isStable(rollout) ? { ...one, status: { ...one.status, rollout: { ...rollout, waves: [] } } } : one;
+    });
   return {
     ...fleet,
+    store: { ...store, get: store.get.bind(store), list },
     async rolloutRecord(kind, name) {
       const stored = await fleet.rolloutRecord(kind, name);
       if (stored.kind !== "value" || !isStable(stored.value)) return stored;
@@ -157,15 +187,21 @@ const EDITS = [
 
 /** Compares the previews of edits. Returns those that were predicted without reading all targets. */
 async function comparePreviews(fleet: FleetAccess, names: readonly string[]): Promise<FleetImpact[]> {
-  const before = [...await fleet.store.list("Device"), ...await fleet.store.list("FleetDeployment")];
+  const kinds = ["Device", "AgentRelease", "FleetDeployment"] as const;
+  const before = (await Promise.all(kinds.map((kind) => fleet.store.list(kind)))).flat();
   const cheap: FleetImpact[] = [];
   for (const [name, edit] of names.flatMap((name) => EDITS.map((edit) => [name, edit] as const))) {
     const change = { before, after: changeResources(before, { kind: "Device", names: [name] }, edit) };
     const sources = await readRolloutSources(fleet, change);
-    if (!sources.values().some(({ latecomers }) => latecomers)) continue;
+    const isIdle = changesIdleLabels(before.filter((one) => isStaged(one) || one.metadata.name === name), change.after);
+    if (!isIdle && !sources.values().some(({ latecomers }) => latecomers)) continue;
     const whole = await readRolloutSources(fleet, change, [...sources.keys()]);
     const [impact, wanted] = [sources, whole].map((one) => fleetImpact(before, change.after, [], fleet.nowMs(), one));
     assertEquals(impact, wanted, `edit ${EDITS.indexOf(edit)} of ${name}`);
+    if (isIdle && wanted !== undefined) {
+      const lines = startLines(effectiveStarts(wanted), (text) => text);
+      assertEquals([wanted.newAttempts, wanted.workloadsChanged, lines], [0, 0, []], `idle edit of ${name}`);
+    }
     if (impact !== undefined) cheap.push(impact);
   }
   return cheap;
@@ -179,6 +215,7 @@ function disturb(world: ContainerFleet, dice: Dice): Promise<unknown> {
     () => world.deploy(workload(dice.pick([..."abcd"]))),
     () => world.deploy(workload(dice.pick(["a", "flaky", "missing", "crash"]))),
     () => world.deploy({ paused: dice.chance(0.4) }),
+    () => world.apply({ version: `2.${dice.below(3)}.0`, soakSeconds: 0, paused: dice.chance(0.2) }),
     () => Promise.resolve(device.isOnline = !device.isOnline),
     () => fleetctl(world, `device hold ${device.id} --reason test`),
     () => fleetctl(world, `device unhold ${device.id}`),
