@@ -93,7 +93,8 @@ export async function releaseProgress(visit: Visit, release: AgentRelease): Prom
 export async function runProgress(visit: Visit, run: TaskRun): Promise<MarkupContent> {
   const { metadata: { uid }, status } = run;
   const [listing, history] = await Promise.all([
-    visit.read(`targets ${uid}`, async (fleet) => {
+    // A listing from before the task's end would still show devices as running.
+    visit.read(`targets ${uid} ${status?.completedAt}`, async (fleet) => {
       const { found, leftOut, plan, problem } = await fleet.task(uid);
       return {
         targets: plan ? targetsOfRun(run, plan, found, "targets") : [],

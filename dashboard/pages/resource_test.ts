@@ -203,3 +203,18 @@ Deno.test("the pages of a task and of its device name the upgraded packages, and
   await shows(live, "TaskRun", "os", /Installed packages On 1 device linux-image-6\.12\.57-amd64 (?!Removed)/);
   await shows(live, "Device", "os-1", /Upgraded linux-image-amd64, libssl3, libc6:i386 .*STARTED BY os upgrade ada/);
 });
+
+Deno.test("a task that has just ended shows no device as running", async () => {
+  const fleet = await MemoryFleet.open();
+  await addRun(fleet, "os", ["upgrading"], 1);
+  const run = await fleet.store.get("TaskRun", "os");
+  assert(run?.status);
+  const live = new LiveFleet(fleet.access, silentLogger);
+  live.view.runs.set("os", run);
+  await shows(live, "TaskRun", "os", / 1 running /);
+  const runId = run.metadata.uid;
+  const status = { ...systemSucceeded, attemptId: runId, runId, deviceId: "os-1" };
+  await fleet.reportAt(BUCKETS.systemUpgradeStatus, `os-1.${runId}`, status, 0);
+  live.view.runs.set("os", { ...run, status: { ...run.status, phase: "Complete", succeeded: 1, completedAt: ago(0) } });
+  assertNotMatch(await pageText(live, "TaskRun", "os"), / 1 running /);
+});
