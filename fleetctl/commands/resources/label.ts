@@ -117,9 +117,20 @@ async function labelCommand(options: LabelOptions, context: CommandContext): Pro
       const outcome = `${changing.has(resource) ? done : "not labeled"}${dryRun ? " (dry run)" : ""}`;
       if (exists) await terminal.out(`${qualifiedName(kind, name)} ${outcome}\n`);
       else exitCode = await reportNotFound(kind, name, context);
+      for (const loss of dryRun ? lostValues(resource, edits) : []) {
+        await note(terminal, `${qualifiedName(kind, name)}: ${loss}`);
+      }
     },
   }, context);
   return exitCode;
+}
+
+/** Describes each label whose present value the edits overwrite or remove. */
+function lostValues({ metadata }: Resource, edits: LabelOptions["edits"]): string[] {
+  return Object.entries(metadata.labels ?? {}).flatMap(([label, value]) => {
+    const next = edits.get(label);
+    return next === undefined || next === value ? [] : `${label}: ${value} -> ${next ?? "(none)"}`;
+  });
 }
 
 function labelLines({ kind, metadata }: Resource, withName: boolean): string {
