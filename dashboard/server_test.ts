@@ -1,12 +1,11 @@
 import { assertEquals } from "@std/assert";
-import { FleetError } from "../contracts/core/errors.ts";
 import { silentLogger } from "../lib/log.ts";
 import { MemoryFleet } from "../testing/fleetctl/memory_fleet.ts";
 import { Dashboard } from "./server.ts";
 
-Deno.test("the error page of an outage polls, unless that would submit a form again", async () => {
+Deno.test("an error page polls, unless that would submit a form again", async () => {
   const fleet = await MemoryFleet.open();
-  const fail = () => Promise.reject(new FleetError("Cannot read it", { code: "E_BUS_CLOSED" }));
+  const fail = () => Promise.reject(new Error("Cannot read it"));
   fleet.access.store.get = fail;
   const manifests = { subjectsOf: () => [], textOf: () => "" };
   const personal = { key: "sample", canAct: true, canSupport: true, run: fail, manifests };

@@ -4,15 +4,20 @@
  *
  * @module
  */
+import { isFleetError } from "../../contracts/core/errors.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import { activeHolds } from "../../fleet/devices/holds.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { STAGED, targetCounts } from "../../fleet/kinds/staged.ts";
 import { pendingRemoval } from "../../fleet/deployments/removal.ts";
 import type { Forecast } from "../../fleet/ports/forecast.ts";
+import type { Labels } from "../../fleet/resources/kind.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { activeStop } from "../../fleet/schedules/schedule_plan.ts";
+import { rebootObstacle } from "../../fleet/tasks/reboot.ts";
+import { parseDeviceHold } from "../../lib/device_hold_options.ts";
 import { type ShellCommand, shellWords } from "../../lib/shell_command.ts";
 import type { Stamp, Subject } from "./stamps.ts";
 
@@ -40,8 +45,8 @@ export interface CommandResult {
 
 /** Reads and writes manifests, as `fleetctl` does. */
 export interface Manifests {
-  /** Returns the resources of a manifest's valid documents. */
-  subjectsOf(text: string): Subject[];
+  /** Returns the resources of a manifest's valid documents, with the labels that it gives them. */
+  subjectsOf(text: string): (Subject & { readonly labels?: Labels | undefined })[];
   /** Returns a resource's manifest, with nothing redacted. `apply` refuses it once the resource's spec has changed. */
   textOf(resource: ResourceOf[ResourceKind]): string;
 }
@@ -79,6 +84,8 @@ export interface Action<R = never> {
   readonly fields?: readonly ActionField[];
   /** Set if the command has neither `--dry-run` nor `--yes`. `effect` is then the whole preview. */
   readonly noDryRun?: true;
+  /** Checks the form in place of a dry run, and throws `E_DECODE` for a value that the command would refuse. */
+  readonly check?: (form: URLSearchParams, nowMs: number) => unknown;
   readonly destructive?: true;
   /** Why the command can take long, for the page that waits for it. */
   readonly slowness?: string;
@@ -186,7 +193,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       label: "Confirm",
       effect: "You declare that only one machine uses this id now, so it gets upgrades again.",
       noDryRun: true,
-      applies: ({ status }) => status?.sharedIdSince !== undefined,
+      applies: (device) => isInService(device) && device.status?.sharedIdSince !== undefined,
     },
     {
       command: "label device",
@@ -213,21 +220,24 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
         hint: "4h, 3d or 2027-01-31. Default 24h.",
       }],
       noDryRun: true,
+      check: (form, nowMs) =>
+        parseDeviceHold({ reason: form.get("reason") ?? "", until: form.get("until")?.trim() || undefined }, nowMs),
       applies: isInService,
     },
     {
       command: "device unhold",
       label: "End hold",
       verb: "End the hold on",
-      effect: "It catches up with its release and its deployments.",
+      effect:
+        "It catches up with its release and its deployments, unless somebody has also set a hold on the device itself.",
       noDryRun: true,
-      applies: ({ spec }, nowMs) => Date.parse(spec.hold?.until ?? "") > nowMs,
+      applies: (device, nowMs) => activeHolds(device, nowMs).some(({ isLocal }) => !isLocal),
     },
     {
       command: "device reboot",
       label: "Reboot",
       effect: "It reboots once, after any upgrade that is under way. Its containers stop until it is back.",
-      applies: (device) => isInService(device) && device.status?.liveness === "Online",
+      applies: (device, nowMs) => device.spec.groups.length > 0 && rebootObstacle(device, nowMs) === undefined,
     },
     {
       command: "device meter",
@@ -320,10 +330,10 @@ export function namedSubjects({ fields = [] }: Action, target: Subject | undefin
 }
 
 /**
- * Returns the first problem with a form: a blank required field, or a value in the wrong format. The command checks
- * everything else.
+ * Returns the first problem with a form: a blank required field, a value in the wrong format, or what the action's
+ * `check` finds. The command checks everything else.
  */
-export function formProblem({ fields = [] }: Action, form: URLSearchParams): string | undefined {
+export function formProblem({ check, fields = [] }: Action, form: URLSearchParams, nowMs: number): string | undefined {
   for (const field of fields) {
     const { format, label, required } = field;
     const values = valuesOf(field, form);
@@ -331,7 +341,13 @@ export function formProblem({ fields = [] }: Action, form: URLSearchParams): str
     const bad = format && values.find((value) => !format.pattern.test(value));
     if (bad) return `${label}: ${JSON.stringify(bad)} must be ${format.expected}`;
   }
-  return undefined;
+  try {
+    check?.(form, nowMs);
+    return undefined;
+  } catch (error) {
+    if (isFleetError(error, "E_DECODE")) return error.message;
+    throw error;
+  }
 }
 
 /**

@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { familiarName } from "../../fleet/devices/listing/familiar_names.ts";
 import { someNames, withDetail } from "../../fleet/display/format.ts";
 import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
@@ -18,6 +19,7 @@ import {
   type Action,
   type ActionField,
   actionPath,
+  actionsFor,
   APPLY,
   commandLine,
   type CommandResult,
@@ -33,6 +35,7 @@ import {
   UNDO_GENERATION,
 } from "../model/actions.ts";
 import { inFormTerms } from "../model/form_terms.ts";
+import { ORIGIN_FIELDS, originFields, undoneLabelChanges } from "../model/manifest_origin.ts";
 import type { Outdated, Preview, Previews, Proposal } from "../model/previews.ts";
 import { readStamps, type Subject } from "../model/stamps.ts";
 import type { Visit } from "../model/visit.ts";
@@ -82,25 +85,30 @@ export async function actionPage(request: ActionRequest, posted?: URLSearchParam
 
 async function firstFormPage(request: ActionRequest): Promise<Page> {
   const { action, manifests, target, visit } = request;
-  const { kind, name } = parseSubject(visit.query("from") ?? "");
-  const subject = target ?? (action === APPLY && kind ? { kind, name } : undefined);
+  const subject = target ?? editedSubject(action, visit.url.searchParams);
   const resource = subject && await visit.readStoredResource(subject.kind, subject.name);
   if (resource === null) return missingPage(subject);
-  const stdin = action === APPLY && resource && manifests?.textOf(resource);
-  return formPage(request, new URLSearchParams(stdin ? { stdin } : {}), subject);
+  const edited = action === APPLY && resource && manifests &&
+    { stdin: manifests.textOf(resource), ...originFields(resource) };
+  return formPage(request, new URLSearchParams(edited || {}));
 }
 
-function formPage(request: ActionRequest, form: URLSearchParams, subject = request.target): Page {
-  return dialog(
-    200,
-    titleOf(request),
-    request.action.effect,
-    inputForm(request, form, originOf({ ...request, target: subject })),
-  );
+function formPage(request: ActionRequest, form: URLSearchParams): Page {
+  return dialog(200, titleOf(request), request.action.effect, inputForm(request, form));
+}
+
+/** Renders a preview. If the fleet cannot be read, the page says so and gives back what the person has typed. */
+async function previewPage(request: ActionRequest, form: URLSearchParams, notice?: MarkupContent): Promise<Page> {
+  try {
+    return await questionPage(request, form, notice);
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    return { ...failurePage(request, { form, title: titleOf(request) }, error.message, notice), status: 503 };
+  }
 }
 
 /** Runs the action's dry run, and asks for a confirmation. `notice` says why an earlier confirmation did nothing. */
-async function previewPage(request: ActionRequest, form: URLSearchParams, notice?: MarkupContent): Promise<Page> {
+async function questionPage(request: ActionRequest, form: URLSearchParams, notice?: MarkupContent): Promise<Page> {
   const { action, manifests, person, previews, target, visit } = request;
   const { destructive, effect, fields = [], label } = action;
   // The stamps come first, so that a change during the dry run outdates the preview.
@@ -112,8 +120,13 @@ async function previewPage(request: ActionRequest, form: URLSearchParams, notice
   const title = container && resource?.kind === "Device"
     ? `Restart ${container} on ${withDetail(`device ${resource.metadata.name}`, familiarName(resource))}`
     : titleOf(request);
-  const problem = formProblem(action, form);
-  if (problem !== undefined) return failurePage(request, { form, title }, problem);
+  // Without a dry run, nothing else would notice that the button's page was out of date.
+  const isMoot = action.noDryRun && action.applies && resource &&
+    !actionsFor(resource.kind, resource, visit.nowMs).includes(action);
+  const problem = isMoot
+    ? `"${label}" does not apply to ${qualifiedName(resource.kind, resource.metadata.name)} in its present state`
+    : formProblem(action, form, visit.nowMs) ?? await readLabelConflict(request, form, inManifest);
+  if (problem !== undefined) return failurePage(request, { form, title }, problem, notice);
   const { command, forecast, ok, prediction, text } = await dryRun(request, form);
   if (!ok) {
     const lacksGeneration = fields.includes(UNDO_GENERATION) && !form.get(UNDO_GENERATION.name);
@@ -121,6 +134,7 @@ async function previewPage(request: ActionRequest, form: URLSearchParams, notice
     if (!choices) return failurePage(request, { form, title }, text, notice);
     return dialog(200, `${title}?`, "Choose the generation to go back to.", notice, output(text), choices);
   }
+  if (forecast?.hasNoTargets) return failurePage(request, { form, title }, text, notice);
   const { id } = previews.add({ person, path: pathOf(request), title, form, command, stamps, prediction });
   const yesNeed = forecast?.yesNeed;
   const hasTyped = typedFields(action).length > 0 && !container;
@@ -139,6 +153,26 @@ async function previewPage(request: ActionRequest, form: URLSearchParams, notice
       cancel: hasTyped ? withQuery(pathOf(request), { edit: id }) : originOf(request),
     }),
   );
+}
+
+/** Explains why an edited manifest cannot be applied, if it would undo somebody else's change to a label. */
+async function readLabelConflict(
+  { action, visit }: ActionRequest,
+  form: URLSearchParams,
+  inManifest: ReturnType<Manifests["subjectsOf"]> = [],
+): Promise<string | undefined> {
+  const edited = editedSubject(action, form);
+  const wanted = inManifest.find(({ kind, name }) => kind === edited?.kind && name === edited.name);
+  // A manifest without labels leaves the stored ones alone.
+  if (wanted?.labels === undefined) return undefined;
+  const stored = await visit.readStoredResource(wanted.kind, wanted.name);
+  const changes = stored ? undoneLabelChanges(form, stored.metadata.labels ?? {}, wanted.labels) : [];
+  if (changes.length === 0) return undefined;
+  return [
+    `Cannot apply ${qualifiedName(wanted.kind, wanted.name)}: its labels have changed since you opened the manifest`,
+    ...changes.map((change) => `  ${change}`),
+    "Make the same change in your text, or start again from the current manifest.",
+  ].join("\n");
 }
 
 /** Returns the command that a confirmation will run, and what its dry run prints. */
@@ -215,8 +249,12 @@ function failurePage(
   const container = restartedContainer(action, form);
   // After a failed restart, a help desk's next step is the log.
   const logs = container && target && logsPath(target.name, container.includes("/") ? { container } : {});
+  const current = editedSubject(action, form) && withQuery(pathOf(request), { from: form.get("from") ?? "" });
   const next = typed.length > 0 && !logs
-    ? inputForm(request, form)
+    ? [
+      current && h`<p><a href="${current}" target="_blank">Open the current manifest in a new tab</a></p>`,
+      inputForm(request, form),
+    ]
     : h`<p class="controls">${
       logs && h`<a class="button primary" href="${logs}">Show logs</a>`
     }<a class="button" href="${originOf(request)}">Back</a></p>`;
@@ -265,15 +303,22 @@ function titleOf({ action: { label, verb = label }, target }: ActionRequest): st
 }
 
 /** Returns the path of the page that has the action's button. */
-function originOf({ action, target }: Pick<ActionRequest, "action" | "target">): string {
-  return target ? resourcePath(target.kind, target.name) : action === START_RUN ? KIND_PATHS.TaskRun : "/";
+function originOf({ action, target }: ActionRequest, form?: URLSearchParams): string {
+  const subject = target ?? (form && editedSubject(action, form));
+  return subject ? resourcePath(subject.kind, subject.name) : action === START_RUN ? KIND_PATHS.TaskRun : "/";
+}
+
+/** Returns the resource whose "Edit manifest" button has led to a form or its address. */
+function editedSubject(action: Action, fields: URLSearchParams): Subject | undefined {
+  const { kind, name } = parseSubject(fields.get("from") ?? "");
+  return action === APPLY && kind ? { kind, name } : undefined;
 }
 
 /** Returns the path of the page that shows what an action has done. */
 function nextPath(request: ActionRequest, subjects: readonly Subject[]): string {
   const [first, ...others] = subjects;
   if (first !== undefined && isDeletion(request.action)) return KIND_PATHS[first.kind];
-  if (first === undefined || request.action !== APPLY) return originOf(request);
+  if (first === undefined || request.target !== undefined) return originOf(request);
   if (others.length === 0) return resourcePath(first.kind, first.name);
   return others.every(({ kind }) => kind === first.kind) ? KIND_PATHS[first.kind] : "/";
 }
@@ -307,9 +352,12 @@ function submitForm(
     <button class="button ${style}">${text}</button><a class="button" href="${cancel}">Cancel</a></p></form>`;
 }
 
-function inputForm(request: ActionRequest, form: URLSearchParams, cancel = originOf(request)): MarkupContent {
+function inputForm(request: ActionRequest, form: URLSearchParams): MarkupContent {
   const inputs = typedFields(request.action).map((field) => input(field, form));
-  return submitForm(request, inputs, { text: "Preview", style: "primary", cancel });
+  const hidden = ORIGIN_FIELDS.map((name) =>
+    form.has(name) && h`<input type="hidden" name="${name}" value="${form.get(name) ?? ""}">`
+  );
+  return submitForm(request, [hidden, inputs], { text: "Preview", style: "primary", cancel: originOf(request, form) });
 }
 
 function input({ hint, label, name, required }: ActionField, form: URLSearchParams): MarkupContent {

@@ -23,5 +23,7 @@ export interface YesNeed {
 
 export interface Forecast {
   readonly effects: readonly Effect[];
+  /** Whether all that the command would do is start a task which finds no device. */
+  readonly hasNoTargets?: boolean;
   readonly yesNeed?: YesNeed | undefined;
 }

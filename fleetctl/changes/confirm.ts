@@ -123,15 +123,16 @@ export function withSpec<R extends StagedResource>(resource: R, fields: Partial<
 
 /**
  * Warns that a prediction can be wrong if `fleet-operator` reads, or might read, device groups from a NATS bucket.
- * Predictions always use each Device's `spec.groups`.
+ * Predictions always use each Device's `spec.groups`. Returns whether it has warned.
  */
 export async function warnOfGroupSource(
   { fleet, terminal }: Pick<CommandContext, "fleet" | "terminal">,
-): Promise<void> {
+): Promise<boolean> {
   const info = await fleet.operatorInfo();
-  if (info.kind !== "value" || info.value.groupSource === "device-spec") return;
+  if (info.kind !== "value" || info.value.groupSource === "device-spec") return false;
   const operator = info.value.groupSource === undefined ? "may read them from a bucket" : "reads them from a bucket";
   await note(terminal, `warning: this preview takes groups from ${GROUPS_FROM}, but the operator ${operator}`);
+  return true;
 }
 
 /** Returns the tasks that are not expected to fail at once, and the number of their devices. */

@@ -32,7 +32,7 @@ Examples:
   fleetctl dashboard
   fleetctl dashboard --port 8471  a fixed port, for 'ssh -L 8471:127.0.0.1:8471'`;
 
-const MANIFESTS: Manifests = {
+export const MANIFESTS: Manifests = {
   subjectsOf: (text) => readManifest("-", new TextEncoder().encode(text)).inputs.map(({ input }) => input),
   textOf: ({ apiVersion, kind, metadata: { generation, labels, name, uid }, spec }) =>
     yamlText({ apiVersion, kind, metadata: { name, labels, uid, generation }, spec }),

@@ -1,5 +1,6 @@
-import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertNotMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../dashboard/model/actions.ts";
 import { LiveFleet } from "../../dashboard/model/live_fleet.ts";
@@ -18,7 +19,7 @@ import { deployment } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { changeFields } from "../changes/write.ts";
 import { runFleetctl } from "../run_fleetctl.ts";
-import { commandsOf } from "./dashboard.ts";
+import { commandsOf, MANIFESTS } from "./dashboard.ts";
 
 const STATUS = sampleDeviceStatus({ capabilities: ["https", "AptFullUpgradeV1"] });
 const TILL = { kind: "Device", name: "till" } as const;
@@ -44,13 +45,13 @@ async function open() {
   const run = commandsOf(runFleetctl, memoryWorld(fleet, new MemoryTerminal()), fleet.access);
   const previews = new Previews(systemClock);
 
-  /** Shows a preview. Its `confirm` returns the page of the result. */
+  /** Shows a preview. Its `confirm` returns the page of the result, and its `send` any other page of the action. */
   async function preview(...[command, target, fields]: Button) {
     const action = [...Object.values(ACTIONS).flat(), APPLY, START_RUN].find((one) => one.command === command);
     assert(action);
     const send = async (query: string, form?: URLSearchParams) => {
       const visit = new Visit(live, new URL(`http://localhost/${query}`), true);
-      const page = await actionPage({ visit, action, target, previews, person: "", run, manifests: undefined }, form);
+      const page = await actionPage({ visit, action, target, previews, person: "", run, manifests: MANIFESTS }, form);
       return "body" in page ? String(await h`${page.body}`) : "";
     };
     const text = await send("", new URLSearchParams(fields));
@@ -61,7 +62,7 @@ async function open() {
       await shown.confirm(fleet.store, run);
       return await send(`?result=${id}`);
     }
-    return { text, confirm };
+    return { text, confirm, send };
   }
   return { fleet, preview };
 }
@@ -133,4 +134,102 @@ Deno.test("a preview does not offer a version that only a page's kept listing st
   assertStringIncludes(await undo(), "Yes, undo");
   await fleet.bus.space.purge(BUCKETS.taskHistory, { key, revision });
   assertStringIncludes(await undo(), `it has no rollout of generation ${record.generation}`);
+});
+
+const unescaped = (html: string) =>
+  html.replaceAll("&quot;", '"').replaceAll("&#39;", "'").replaceAll("&gt;", ">").replaceAll("&amp;", "&");
+
+/** Returns what a browser would submit from a page's form. */
+function fieldsOf(page: string): Record<string, string> {
+  const controls = page.matchAll(/<(?:input|textarea) [^>]*?name="(\w+)"[^>]*?(?:value="([^"]*)">|>\n([^<]*))/g);
+  return Object.fromEntries(controls.map(([, name = "", value, text]) => [name, unescaped(value ?? text ?? "")]));
+}
+
+async function openManifest() {
+  const { fleet, preview } = await open();
+  const form = fieldsOf(await (await preview("apply")).send("?from=device/till"));
+  const submit = (change: (text: string) => string, fields = form) =>
+    preview("apply", undefined, { ...fields, stdin: change(fields.stdin ?? "") });
+  return { fleet, submit };
+}
+
+const regroup = (text: string) => text.replace("- edge", "- depot");
+
+Deno.test("an edited manifest undoes no change that a colleague has made to a label since it was opened", async () => {
+  for (
+    const [labels, change, mend] of [
+      [{ site: "paris" }, "site: lab -> paris", "site: paris"],
+      [{ site: "lab", rack: "a" }, "rack: (none) -> a", "site: lab\n    rack: a"],
+      [{}, "site: lab -> (none)", ""],
+    ] as const
+  ) {
+    const { fleet, submit } = await openManifest();
+    const stored = () => fleet.store.get("Device", "till");
+    const early = await submit(regroup);
+    await fleet.store.replaceLabels("Device", "till", labels, (await stored())?.metadata.resourceVersion ?? "");
+    const colleagues = (await stored())?.metadata.labels;
+    for (const refusal of [await early.confirm(), (await submit(regroup)).text]) {
+      assertStringIncludes(unescaped(refusal), change);
+      assertNotMatch((await submit((text) => text, fieldsOf(refusal))).text, /Yes, /);
+    }
+    const mended = await submit((text) => regroup(text).replace("site: lab", mend));
+    assertStringIncludes(await mended.confirm(), "Done");
+    assertEquals([(await stored())?.metadata.labels, (await stored())?.spec.groups], [colleagues, ["depot"]]);
+  }
+});
+
+Deno.test("an edited manifest's errors speak of lines and pages, and its Cancel leads back to the resource", async () => {
+  const { fleet, submit } = await openManifest();
+  const { send, text } = await submit((text) => text.replace("site: lab", "site: hall"));
+  const again = await send(`?edit=${fieldsOf(text).confirmed}`);
+  const mistyped = (await submit((text) => text.replace("groups", "gruops"))).text;
+  assertMatch(mistyped, />line \d+: document 1/);
+  await edit(fleet, TILL, { metered: true });
+  const stale = (await submit(regroup)).text;
+  assertMatch(unescaped(stale), /exported at generation.*on the resource's page.*Open the current manifest/s);
+  for (const page of [again, mistyped, stale]) assertStringIncludes(page, 'href="/devices/till">Cancel');
+});
+
+Deno.test("a preview during an outage gives back what was typed", async () => {
+  const { fleet, preview } = await open();
+  fleet.access.store.get = () => Promise.reject(new FleetError("Cannot read it", { code: "E_BUS_CLOSED" }));
+  for (const button of [LABEL, ["apply", undefined, { stdin }]] as Button[]) {
+    const { text } = await preview(...button);
+    assertStringIncludes(text, "Cannot read it");
+    assertEquals(fieldsOf(text), button[2]);
+  }
+});
+
+Deno.test("a label's preview shows the value that it overwrites or removes", async () => {
+  const { preview } = await open();
+  const shown = async (operand: string) => unescaped((await preview("label device", TILL, { operand })).text);
+  assertStringIncludes(await shown("site=paris"), "site: lab -> paris");
+  assertStringIncludes(await shown("site-"), "site: lab -> (none)");
+  assertNotMatch(await shown("site=lab, rack=7"), / -> /);
+});
+
+Deno.test("a preview offers no Yes for what cannot work", async () => {
+  const { fleet, preview } = await open();
+  await edit(fleet, TILL, { hold: { reason: "audit", until: new Date(fleet.access.nowMs() + 60_000).toISOString() } });
+  await fleet.device("sold", ["edge"], STATUS);
+  const sold = { ...TILL, name: "sold" };
+  await edit(fleet, sold, { retired: { at: new Date(fleet.access.nowMs()).toISOString() } });
+  for (
+    const [button, why] of [
+      [["device hold", TILL, { reason: "audit", until: "tomorrow" }], '"Until": must be a duration'],
+      [["device hold", sold, { reason: "audit" }], "does not apply to device/sold"],
+      [["task run", undefined, { operand: "once", group: "nowhere" }], "would fail with NoTargets"],
+      [["schedule run-now", { kind: "TaskSchedule", name: "os" }], "would fail with NoTargets"],
+    ] as [Button, string][]
+  ) {
+    const { text } = await preview(...button);
+    assertStringIncludes(unescaped(text), why);
+    assertNotMatch(text, /Yes, /);
+  }
+});
+
+Deno.test("Continue leads to the task that was started", async () => {
+  const { preview } = await open();
+  const { confirm } = await preview("task run", undefined, { operand: "once", group: "edge" });
+  assertStringIncludes(await confirm(), 'href="/runs/once">Continue');
 });

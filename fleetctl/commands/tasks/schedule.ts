@@ -137,14 +137,14 @@ async function runNowCommand(
   if (obstacle !== undefined) throw conflictError("run", KIND, name, obstacle);
   const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
   const preview = previewRun(schedule.spec.template, devices, fleet.nowMs());
-  await warnOfGroupSource(context);
+  const isUnsure = await warnOfGroupSource(context);
   const stop = activeStop(schedule);
   if (stop !== undefined) {
     const risk = "this task may install the same packages on every device, and does not resume the schedule";
     await note(terminal, `warning: a canary of task ${stop.task} has stopped the schedule; ${risk}`);
   }
   const impact = { task: `${name}-*`, ...preview };
-  context.onForecast?.({ effects: [taskEffect(impact)] });
+  context.onForecast?.({ effects: [taskEffect(impact)], hasNoTargets: preview.targets === 0 && !isUnsure });
   await confirmTasks([impact], options, terminal);
   const task = dryRun ? null : await requestRun(schedule, context);
   const resource = qualifiedName(KIND, name);

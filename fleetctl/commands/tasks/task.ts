@@ -166,8 +166,8 @@ export async function taskRunCommand(
   const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
   const preview = { task: name, ...previewRun(spec, devices, fleet.nowMs()) };
   for (const text of misspelledGroups(spec.allowedGroups, groupsOf(devices))) await note(terminal, `warning: ${text}`);
-  await warnOfGroupSource({ fleet, terminal });
-  onForecast?.({ effects: [taskEffect(preview)] });
+  const isUnsure = await warnOfGroupSource({ fleet, terminal });
+  onForecast?.({ effects: [taskEffect(preview)], hasNoTargets: preview.targets === 0 && !isUnsure });
   await confirmTasks([preview], options, terminal);
   if (!dryRun) await createTask(startingAs(author, store), name, spec);
   const resource = qualifiedName("TaskRun", name);

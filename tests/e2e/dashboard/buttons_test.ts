@@ -362,7 +362,6 @@ browserTest("one's own dashboard", async (page, t) => {
   await t.step("holds, retires and replaces a device, and explains bad input", async () => {
     await open("/devices/till");
     await ask("Hold", { Reason: "audit", Until: "soon" });
-    await enter("Yes");
     await sees(page, "main", "must be a duration");
     assertEquals(await page.getByLabel("Reason").inputValue(), "audit");
     await enter("Cancel");
@@ -398,9 +397,9 @@ browserTest("one's own dashboard", async (page, t) => {
     assertEquals(starterOf(requested), `${MARKUP} (login admin@admins)`);
     await open("/runs");
     await press("Start a task", "--group=edge --group=lab", { Name: "once", Groups: "edge, lab" });
-    await sees(page, "#ended-runs", "once");
-    await open("/runs/once");
     await sees(page, ".lead", `started by ${MARKUP} (login admin@admins)`);
+    await open("/runs");
+    await sees(page, "#ended-runs", "once");
   });
 
   await t.step("starts no task whose name somebody else has taken since the preview", async () => {
@@ -412,6 +411,7 @@ browserTest("one's own dashboard", async (page, t) => {
   });
 
   await t.step("starts no task if a device has joined its group since the preview", async () => {
+    await world.store.create("Device", { name: "resident", labels: {}, spec: { groups: ["annex"] } });
     await open("/runs");
     await ask("Start a task", { Name: "wider", Groups: "annex" });
     await previewId();
