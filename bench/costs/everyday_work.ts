@@ -4,6 +4,11 @@
  * @module
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import {
+  DASHBOARD_POLL_MS,
+  DASHBOARD_READ_KEPT_MS,
+  DASHBOARD_READ_REST_FACTOR,
+} from "../../dashboard/model/live_fleet.ts";
 import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
 import type { FleetRun } from "../fleet/processes.ts";
 import { deviceIds } from "../fleet/simulated_device.ts";
@@ -122,12 +127,18 @@ interface OpenPage {
 async function measureOpenPage(builds: readonly MeteredFleetctl[], page: OpenPage, run: CostsRun) {
   const { measured, path, prepare, work } = page;
   await using stack = new AsyncDisposableStack();
+  const startedMs = performance.now();
   const opened = await Promise.all(builds.map(async (build) => {
     const [dashboard] = await build.startDashboard(stack);
     return { name: build.name, dashboard, firstLoad: await dashboard.load(path) };
   }));
-  const prepared = prepare?.();
-  if (prepared) await Promise.all(opened.map(({ dashboard }) => dashboard.keepOpen(path, prepared)));
+  if (prepare !== undefined) {
+    // The dashboard keeps a listing only when it reads that for the second time, which must not count as recurring.
+    const restMs = Math.min(DASHBOARD_READ_KEPT_MS, DASHBOARD_READ_REST_FACTOR * (performance.now() - startedMs));
+    const prepared = Promise.all([prepare(), sleep(restMs + 2 * DASHBOARD_POLL_MS)]);
+    await Promise.all(opened.map(({ dashboard }) => dashboard.keepOpen(path, prepared)));
+    await Promise.all(opened.map(({ dashboard }) => dashboard.untilIdle()));
+  }
   const ended = measured();
   await Promise.all(opened.map(async ({ dashboard, firstLoad, name }) => {
     const minute = await dashboard.keepOpen(path, ended);

@@ -76,7 +76,7 @@ export class MeteredDashboard {
       const text = await response.text();
       if (!response.ok && response.status !== 503) throw new Error(`Cannot load ${path}: status ${response.status}`);
       await this.untilIdle();
-      return response.ok && !/Reading…|Still reading/.test(text);
+      return response.ok && !/Reading…|Still reading|Checking the fleet…/.test(text);
     });
     return used();
   }
