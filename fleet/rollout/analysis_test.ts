@@ -151,6 +151,10 @@ Deno.test("if a whole kind has both changes, the other kinds clear this one, unl
   assertEquals([reasonBeside(4, groups), withOneMore], [undefined, "DevicesSilent"]);
 });
 
+Deno.test("a healthy device of the troubled kind that lacks the other change is no reason to blame this one", () => {
+  assertEquals(reasonBeside(5, [[4, DEAD, OLD_MODEL], [2, DONE, OLD_MODEL], [50, DONE]]), undefined);
+});
+
 Deno.test("another resource's change clears only a rollout that has no online device left to reach", () => {
   const reasonWith = (left: Partial<Target>) => reasonBeside(4, [[4, DEAD], [4, DONE], [1, left]]);
   for (const stage of ["waiting", "due", "underWay"] as const) assertEquals(reasonWith({ stage }), "DevicesSilent");

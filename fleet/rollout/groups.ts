@@ -133,15 +133,15 @@ function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
     (last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs),
     facts.nowMs - UNNOTICED_MS,
   );
-  // If every device in the group also got a second change, such as a new agent, only devices outside the group can show
-  // which change is at fault. But those devices are of another kind, and might stay healthy even if this rollout is
-  // bad. So compare with them only once the rollout has reached the whole group, when a wrong verdict can do the group
-  // no further harm.
+  // If the group's troubled devices all got a second change, such as a new agent, the group may have too few devices
+  // without it to show which change is at fault. Those outside the group are of another kind, and might stay healthy
+  // even if this rollout is bad. So compare with them only once the rollout has reached the whole group, when a wrong
+  // verdict can do the group no further harm.
   const isComplete = () => !facts.targets.values().some((one) => group.includes(one) && one.tookAtMs === undefined);
-  return otherChanges(group, facts).some((cause) => {
-    const compared = group.members.every(cause) && isComplete() ? all : group;
-    return explainsTrouble(cause, compared, tookByMs);
-  });
+  return otherChanges(group, facts).some((cause) =>
+    explainsTrouble(cause, group, tookByMs) ||
+    group.hit.every(cause) && isComplete() && explainsTrouble(cause, all, tookByMs)
+  );
 }
 
 /**
