@@ -53,11 +53,13 @@ export class Admin {
     world.note(`${kind} ${content} is ${flaw === undefined ? "good" : JSON.stringify(flaw)}`);
     // A device that is no target keeps its agent, so the fix for a bad release must select every device.
     const mayNarrow = kind !== "release" || truth.flawOf(kind) === undefined;
+    // A selector that matches no device is a mistake, which `status` rightly reports.
+    const hasEarly = (await world.store.list("Device")).some(({ metadata }) => metadata.labels?.ring === "early");
     const manifest = await world.edited(kind, {
       ...await this.#specOf(kind, content),
       soakSeconds: dice.pick([undefined, undefined, undefined, 120]) ?? usualSoak(kind).soakSeconds,
       maxInFlight: dice.pick([undefined, undefined, undefined, 3, 8]),
-      targetSelector: dice.chance(0.2) && mayNarrow ? { matchLabels: { ring: "early" } } : {},
+      targetSelector: dice.chance(0.2) && mayNarrow && hasEarly ? { matchLabels: { ring: "early" } } : {},
       ...settings,
     });
     const { impact } = JSON.parse(await world.command("apply -f - --dry-run -o json", manifest));

@@ -6,7 +6,7 @@
  */
 import { assert } from "@std/assert";
 import type { Finding } from "../../../fleet/status/finding.ts";
-import { commandFor, isTypo, KINDS, type Subject } from "./changes.ts";
+import { commandFor, isTypo, type Kind, KINDS, type Subject } from "./changes.ts";
 import type { Machine } from "./machine.ts";
 import { QUIET_MS } from "./pace.ts";
 import { HARMED_MIN, SILENCE_NOTICED_WITHIN_S } from "./plain_harm.ts";
@@ -105,7 +105,7 @@ export class BlameReferee {
 
   /** Whether the trouble began after the device took the present or the named change, and is of a kind that it could cause. */
   #follows({ fromMs, machine, symptom }: Trouble, subject: Subject, named?: number): boolean {
-    const [changed, kind] = [machine.changed[subject], subject === "secret" ? "deployment" : subject];
+    const [changed, kind] = [machine.changed[subject], kindOf(subject)];
     if (changed === undefined) return false;
     if (this.forgotten.has(machine)) return true;
     const isPresent = subject === "secret" || changed.fromMs >= (this.#truth.wishes[kind]?.sinceMs ?? Infinity);
@@ -144,6 +144,11 @@ export class BlameReferee {
     const victims = new Set(troubles.map(({ machine }) => machine));
     const areEnough = ({ length }: readonly Machine[]) => length >= Math.max(HARMED_MIN, victims.size);
     const witnesses = machines.filter((machine) => !victims.has(machine) && this.#runsWell(machine, subject));
+    // A device that took the change after all victims may have fallen silent too, without anybody having noticed yet.
+    const tookAtMs = (machine: Machine) => machine.changed[subject]?.untilMs ?? 0;
+    const isTooRecent = (witness: Machine) =>
+      troubles.every(({ machine, symptom }) => symptom === "silence" && tookAtMs(machine) < tookAtMs(witness)) &&
+      this.#world.nowMs() - tookAtMs(witness) < SILENCE_NOTICED_WITHIN_S * 1_000 + CLEARED_WITHIN_MS;
     switch (cause) {
       case undefined:
       case "mishap":
@@ -161,8 +166,19 @@ export class BlameReferee {
       default:
         // A restore forgets that silent devices have taken the bad change, so nothing shows the real cause any more.
         if (victims.intersection(this.forgotten).size >= HARMED_MIN) return false;
-        return areEnough(witnesses.filter((machine) => !this.#wasSentBad(machine, cause)));
+        if (this.#canSpreadDespite(subject, cause)) return false;
+        return areEnough(witnesses.filter((one) => !this.#wasSentBad(one, cause) && !isTooRecent(one)));
     }
+  }
+
+  /**
+   * Whether the change has yet to reach a device that is online. Another resource's change then excuses nothing, because
+   * the evidence would be the same if this one harmed only the victims' kind.
+   */
+  #canSpreadDespite(subject: Subject, cause: Subject): boolean {
+    const [truth, kind] = [this.#truth, kindOf(subject)];
+    const takers = truth.takers(kind);
+    return kind !== kindOf(cause) && truth.targets(kind).some((one) => one.isOnline && !takers.includes(one));
   }
 
   /** A metered device at rest is missed only much later, so it shows nobody that there is an outage. */
@@ -172,7 +188,7 @@ export class BlameReferee {
 
   /** Whether a device has had the subject's change for so long that an operator knows how well it runs. */
   #runsWell(machine: Machine, subject: Subject): boolean {
-    const [truth, kind] = [this.#truth, subject === "secret" ? "deployment" : subject];
+    const [truth, kind] = [this.#truth, kindOf(subject)];
     const forMs = (truth.wishes[kind]?.soakS ?? 0) * 1_000 + CLEARED_WITHIN_MS;
     const sinceMs = Math.max(machine.contact.sinceMs, machine.changed[subject]?.untilMs ?? Infinity);
     if (!truth.targets(kind).includes(machine) || this.#world.nowMs() - sinceMs < forMs) return false;
@@ -196,6 +212,11 @@ function countsUntilMs(trouble: Trouble, subject: Subject): number {
   const unheardMs = pace.isMetered ? QUIET_MS : 0;
   const missedAtMs = fromMs + SILENCE_NOTICED_WITHIN_S * 1_000 + unheardMs;
   return untilMs + 2 * Math.max(0, missedAtMs - (changed[subject]?.fromMs ?? Infinity)) + unheardMs;
+}
+
+/** The kind of the resource whose rollout brings the subject's changes. */
+function kindOf(subject: Subject): Kind {
+  return subject === "secret" ? "deployment" : subject;
 }
 
 function isCrash({ fromMs, machine, symptom }: Trouble): boolean {

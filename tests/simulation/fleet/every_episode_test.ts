@@ -26,3 +26,6 @@ testSeeds([6000158]);
 
 // A device that is retired and reinstated during a hold goes on with the bad workload that it had.
 testSeeds([6000236]);
+
+// A workload silences most devices of one ring, which has also taken a good release. Then a new device joins.
+testSeeds([7000060]);
