@@ -12,6 +12,7 @@ import { piOf } from "./board.ts";
 
 /** Also the guard's wait before a forced reset. */
 const TRIAL_SECONDS = 90;
+const RESTORED = "Switched, system-restored";
 const CHECKSUM_PARTITION = "find /boot/firmware -type f -exec cksum {} + | sort -k 3";
 
 /** From the next boot on, the machine sets up no network. */
@@ -35,7 +36,10 @@ export const PI_TRIAL: Scenario = {
       const task = await apt.request();
       await apt.goesDown(task);
 
-      assertStringIncludes(await bootUntilDown(pi), "undoes the packages");
+      const trialBoot = await bootUntilDown(pi);
+      assertStringIncludes(trialBoot, "undoes the packages");
+      // On a busy host, the shortened wait forces a reset in the middle of the rollback. The next boot finishes it.
+      if (!trialBoot.includes(RESTORED)) assertStringIncludes(await bootUntilDown(pi), RESTORED);
       await pi.boot();
       const { error = "", summary } = await apt.ended(task, "failed PackagesUndecided");
       assertMatch(error, /the agent did not become ready.*: lab-network=2$/);
