@@ -144,7 +144,7 @@ export class Admin {
     const preview = await world.command(`${line} --dry-run`);
     // A dry run reads no secrets, so it cannot know who waits for one.
     const awaitsSecret = kind === "deployment" &&
-      truth.targets(kind).some((one) => one.secret && truth.lacksSecret(one));
+      (stage.rewind?.hasLostSecret || truth.targets(kind).some((one) => one.secret && truth.lacksSecret(one)));
     const { phase, soaking } = chronicle.rollouts[kind] ?? {};
     const mayWiden = verb === "proceed" && (soaking !== undefined || phase === "Canaries");
     const referee = new PreviewReferee(world, truth, kind);

@@ -8,6 +8,7 @@ import { assert } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
 import { DEPLOYMENTS, type Kind, KINDS } from "./changes.ts";
+import type { Machine } from "./machine.ts";
 import { namesOf, type Truth } from "./truth.ts";
 import type { World } from "./world.ts";
 
@@ -41,7 +42,11 @@ export class PreviewReferee {
   /** @param start From `apply --dry-run -o json` */
   judgeApply({ canaries, queued, returning, wave }: RolloutStart): void {
     if (this.#hasAnybodyReturned()) return;
-    const started = this.#truth.startedSince(this.#kind, this.#sinceMs);
+    // A canary that has just failed to download an image of this change too fails again at once, and starts nothing.
+    const stuck = this.#told().filter((machine) =>
+      canaries.includes(machine.id) && !machine.canDownload && machine.isFailing(this.#kind)
+    );
+    const started = [...new Set([...this.#truth.startedSince(this.#kind, this.#sinceMs), ...stuck])];
     const predicted = canaries.length + wave + returning;
     const problem = `the preview of the ${this.#kind} had canaries [${canaries}], a wave of ${wave} and ` +
       `${returning} returning, but ${started.length} started: ${namesOf(started)}`;
@@ -60,7 +65,7 @@ export class PreviewReferee {
     const count = (lines: RegExp) => text.matchAll(lines).reduce((sum, [, devices]) => sum + Number(devices), 0);
     const atOnce = count(/(?:at once|canaries first|wave|soaks|are over): (\d+) device/g);
     const queued = count(/allows: (\d+) device/g);
-    const told = [...this.#presentOrders()].filter(([id, order]) => order !== this.#orders.get(id)).map(([id]) => id);
+    const told = this.#told();
     const started = this.#truth.startedSince(this.#kind, this.#sinceMs);
     const problem = `${told.length} were told and ${started.length} started, against the dry run\n${text}`;
     assert(mayWiden || this.#wasBusy || started.length <= atOnce + queued, problem);
@@ -84,6 +89,12 @@ export class PreviewReferee {
   #hasAnybodyReturned(): boolean {
     return this.#world.machines.values()
       .some(({ contact }) => contact.isOnline && contact.sinceMs > this.#sinceMs - RETURN_SHOWS_WITHIN_MS);
+  }
+
+  /** The devices whose orders have changed since the preview. */
+  #told(): Machine[] {
+    const orders = this.#presentOrders();
+    return [...this.#world.machines.values()].filter(({ id }) => orders.get(id) !== this.#orders.get(id));
   }
 
   /** What each device has been told to do. */

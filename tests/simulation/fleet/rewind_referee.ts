@@ -33,6 +33,11 @@ export class RewindReferee {
     this.#secrets.push(value);
   }
 
+  /** Whether a secret has been lost with the snapshot. Setting it again starts a round, even for devices that have it. */
+  get hasLostSecret(): boolean {
+    return this.#secrets.length > 0;
+  }
+
   /** Call it after each tick. */
   judge(): void {
     const { starts } = this.#truth;
