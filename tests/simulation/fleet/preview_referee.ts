@@ -42,16 +42,15 @@ export class PreviewReferee {
   /** @param start From `apply --dry-run -o json` */
   judgeApply({ canaries, queued, returning, wave }: RolloutStart): void {
     if (this.#hasAnybodyReturned()) return;
-    // A canary that has just failed to download an image of this change too fails again at once, and starts nothing.
-    const stuck = this.#told().filter((machine) =>
-      canaries.includes(machine.id) && !machine.canDownload && machine.isFailing(this.#kind)
-    );
-    const started = [...new Set([...this.#truth.startedSince(this.#kind, this.#sinceMs), ...stuck])];
+    const started = this.#truth.startedSince(this.#kind, this.#sinceMs);
     const predicted = canaries.length + wave + returning;
     const problem = `the preview of the ${this.#kind} had canaries [${canaries}], a wave of ${wave} and ` +
       `${returning} returning, but ${started.length} started: ${namesOf(started)}`;
     if (!this.#isQuiet()) return assert(started.length <= predicted + queued, problem);
-    assert(started.length === predicted && canaries.every((id) => started.some((one) => one.id === id)), problem);
+    // A device that has just failed to download an image which the change keeps starts only after its pause.
+    const pausing = this.#told().filter((machine) => !machine.canDownload && machine.isFailing(this.#kind));
+    const reached = new Set([...started, ...pausing].map(({ id }) => id));
+    assert(started.length <= predicted && predicted <= reached.size && canaries.every((id) => reached.has(id)), problem);
   }
 
   /**
