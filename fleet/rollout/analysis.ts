@@ -8,7 +8,14 @@
 import { instantAt } from "../../contracts/core/formats.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { RolloutFacts } from "./change.ts";
-import { type Crashes, crashProbationText, nextCrashes, nextOutageAt, precedesOutage, sampleOf } from "./crashes.ts";
+import {
+  type Crashes,
+  crashProbationText,
+  failedBeforeOutage,
+  nextCrashes,
+  nextOutageAt,
+  sampleOf,
+} from "./crashes.ts";
 import {
   areMany,
   areMost,
@@ -47,10 +54,10 @@ export interface Analysis {
   readonly crashes?: Crashes | undefined;
   readonly outageAt?: string | undefined;
   /**
-   * True if many devices without the change crash too, and those with it do not fail much more often. That points to a
-   * general outage rather than a bad change.
+   * Since when many devices without the change crash too, while those with it do not fail much more often. That points
+   * to a general outage rather than a bad change. Undefined if there is none now.
    */
-  readonly isOutage: boolean;
+  readonly outageSinceMs?: number | undefined;
   /** Set if the failure of the overdue devices would apply the brake. The record stores it. */
   readonly awaitsOverdue?: true | undefined;
 }
@@ -81,7 +88,7 @@ export function judgedSinceMs({ content, hold, phase, proceededAt }: RolloutReco
 }
 
 export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
-  if (record.rule === "Unguarded") return { isOutage: false };
+  if (record.rule === "Unguarded") return {};
   const comparison = compare(record, facts);
   const { baselineCrashes, changed } = comparison;
   if (record.phase === "Succeeded") {
@@ -92,7 +99,6 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
     return {
       problem: problem ?? brakeProblem(changed, hasFailedByChange, record, facts),
       doubtedAt,
-      isOutage: false,
       awaitsOverdue: wouldBrake(changed, hasFailedByChange, record, facts),
     };
   }
@@ -102,8 +108,8 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
     failed.length <= UNLIKE_FACTOR * shareOf(baselineCrashes) * changed.length;
   const outageAt = nextOutageAt(record, isOutage, facts.nowMs);
   const pastOutageMs = outageAt === undefined ? undefined : Date.parse(outageAt);
-  const outageMs = isOutage ? baselineCrashes.sinceMs : pastOutageMs;
-  const crashes = nextCrashes(record, changed, outageMs, facts.nowMs);
+  const outageSinceMs = isOutage ? baselineCrashes.sinceMs : undefined;
+  const crashes = nextCrashes(record, changed, outageSinceMs ?? pastOutageMs, facts.nowMs);
   const remembered = new Set(crashes.map(({ id }) => id));
   // A device that has rolled back runs its previous version again, so it does not count as crashed. `brakeProblem`
   // counts it as a failed install instead.
@@ -113,17 +119,15 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const silent = silentAmong(changed, record, facts);
   const verdict = judgeCrashes(crashed, crashes, comparison, facts) ??
     judgeSilence(silent, comparison, record, facts);
-  // An outage does not excuse an install that had already failed. Otherwise it would end the hold on a bad change.
-  const failedBeforeOutage = ({ failedAtMs, fault, tookAtMs = Infinity }: Target) =>
-    fault === "change" && precedesOutage(failedAtMs ?? tookAtMs, outageMs);
-  const isFailure = isOutage ? failedBeforeOutage : hasFailedByChange;
+  const isFailure = (target: Target) =>
+    outageSinceMs === undefined ? hasFailedByChange(target) : failedBeforeOutage(target, outageSinceMs);
   return {
     problem: verdict?.problem ?? brakeProblem(changed, isFailure, record, facts),
     dying: verdict?.dying ?? fewDying(new Set([...crashed, ...silent]).size, changed.length),
     doubtedAt: verdict?.doubtedAt,
     crashes: crashes.length === 0 ? undefined : crashes,
     outageAt,
-    isOutage,
+    outageSinceMs,
     awaitsOverdue: wouldBrake(changed, isFailure, record, facts),
   };
 }

@@ -212,7 +212,7 @@ const RESTARTED = { ...CRASHED, hasRestarted: true };
 
 /** The analysis after each of these fleets, ten minutes apart. */
 function analysisAfter(...fleets: Group[][]) {
-  let analysis: Analysis = { isOutage: false };
+  let analysis: Analysis = {};
   for (const [step, groups] of fleets.entries()) {
     const { crashes = [], outageAt } = analysis;
     analysis = analysisOf(groups, { crashes, ...outageAt && { outageAt } }, 10 * MINUTE_MS * (step + 1));
@@ -313,8 +313,8 @@ Deno.test("an outage excuses the failed installs that came with it, and no earli
     const groups: Group[] = [[5, FAILED, { tookAtMs: START_MS }], [20, {
       failingSinceMs: START_MS + minutes * MINUTE_MS,
     }]];
-    const { isOutage, problem } = analysisOf(groups);
-    return [isOutage, problem?.reason];
+    const { outageSinceMs, problem } = analysisOf(groups);
+    return [outageSinceMs !== undefined, problem?.reason];
   };
   assertEquals([reasonWithOutageAt(2), reasonWithOutageAt(3)], [[true, undefined], [true, "BrakeApplied"]]);
 });

@@ -6,6 +6,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import type { Canary } from "../../contracts/rollouts/rollout_record.ts";
+import { failedBeforeOutage } from "./crashes.ts";
 import { hasFailedByChange, isExpectedBack, type Process, type Target } from "./target.ts";
 
 /** How long a device can go without progress before it counts as late, in ms. This allows for a slow download. */
@@ -48,8 +49,8 @@ export interface Attempt {
 export interface SoakFacts {
   readonly nowMs: number;
   readonly soakMs: number;
-  /** Whether there is a general outage: devices are crashing whether or not they have the change. */
-  readonly isOutage: boolean;
+  /** The start of a present, general outage, in which devices crash whether or not they have the change. */
+  readonly outageSinceMs?: number | undefined;
 }
 
 /**
@@ -62,7 +63,9 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   if (target === undefined) return { result: "withdrawn", soak: stored && { ...stored, order: "withdrawn" } };
   const { fault, heartbeatAtMs, prior, process, stage } = target;
   if (stage === "failed") {
-    if (facts.isOutage && hasFailedByChange(target)) return { result: "paused" };
+    const { outageSinceMs } = facts;
+    const cameWithOutage = outageSinceMs !== undefined && !failedBeforeOutage(target, outageSinceMs);
+    if (cameWithOutage && hasFailedByChange(target)) return { result: "paused" };
     return fault === "device" || prior === "failing" ? { result: "inconclusive" } : { result: "failed", soak: stored };
   }
   // A person who puts a device on hold might restart it or switch it off. So discard its progress in the soak.

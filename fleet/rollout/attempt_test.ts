@@ -12,7 +12,7 @@ import { type Attempt, judgeAttempt, type Result } from "./attempt.ts";
 import type { Process, Target } from "./target.ts";
 
 const SOAK_MS = 10 * MINUTE_MS;
-const FACTS = { nowMs: START_MS, soakMs: SOAK_MS, isOutage: false };
+const FACTS = { nowMs: START_MS, soakMs: SOAK_MS };
 
 /** A device that runs the change, and whose latest heartbeat came that many ms after the start. */
 function heard(afterMs: number, process: Partial<Process> = {}): Partial<Target> {
@@ -54,7 +54,7 @@ Deno.test("a device that becomes a target again starts its soak over, and has no
 
 Deno.test("an outage excuses a crash, and a change that does not start", () => {
   const result = (state: Partial<Target>) =>
-    judgeAttempt(target(state), undefined, { ...FACTS, isOutage: true }).result;
+    judgeAttempt(target(state), undefined, { ...FACTS, outageSinceMs: START_MS }).result;
   assertEquals([result(CRASHED), result(FAILED)], ["paused", "paused"]);
 });
 
@@ -186,4 +186,10 @@ Deno.test("a soak ends once each worker that it awaits has been up, although ano
 
 Deno.test("a soak does not end while one worker stays down, although the others come back", () => {
   assertEquals(resultsWhileStarting(["mail", "pdf"], ["pdf"], ["pdf", "sms"]), ["underWay", "underWay", "underWay"]);
+});
+
+Deno.test("an outage does not excuse an install that had failed long before it", () => {
+  const failed = target({ stage: "failed", fault: "change", failedAtMs: START_MS });
+  const resultWith = (outageSinceMs: number) => judgeAttempt(failed, undefined, { ...FACTS, outageSinceMs }).result;
+  assertEquals([resultWith(START_MS + 60_000), resultWith(START_MS + 600_000)], ["paused", "failed"]);
 });

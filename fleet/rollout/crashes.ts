@@ -44,8 +44,13 @@ export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, now
 }
 
 /** Whether a failure at `atMs` came too early for an outage to explain it. Also true if there is no outage. */
-export function precedesOutage(atMs: number, outageSinceMs = Infinity): boolean {
+function precedesOutage(atMs: number, outageSinceMs = Infinity): boolean {
   return atMs < outageSinceMs - OUTAGE_SPREAD_MS;
+}
+
+/** Whether an install had failed before an outage. The outage must not excuse it, or it would end the hold on a bad change. */
+export function failedBeforeOutage({ failedAtMs, fault, tookAtMs = Infinity }: Target, outageSinceMs: number): boolean {
+  return fault === "change" && precedesOutage(failedAtMs ?? tookAtMs, outageSinceMs);
 }
 
 /**

@@ -41,10 +41,10 @@ export function mustSoak({ hasSoaked, wave }: Cohort, { targets }: RolloutFacts)
 
 /** Decides whether a device that has started to install the change has passed, has failed or is still trying. */
 export function attemptIn(cohort: Cohort, id: string, facts: WaveFacts): Attempt {
-  const { nowMs, isOutage } = facts;
+  const { nowMs, outageSinceMs } = facts;
   const soakMs = mustSoak(cohort, facts) ? facts.soakMs : 0;
   const soak = cohort.soaks.find((soaking) => soaking.id === id)?.soak;
-  return judgeAttempt(facts.targets.get(id), soak, { nowMs, soakMs, isOutage });
+  return judgeAttempt(facts.targets.get(id), soak, { nowMs, soakMs, outageSinceMs });
 }
 
 /** Judges every device that has started in a cohort's current wave. */

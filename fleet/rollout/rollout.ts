@@ -64,8 +64,8 @@ function earlierContents({ content, earlier = [] }: RolloutRecord, isRetry: bool
 export function nextRollout(stored: RolloutRecord, given: RolloutFacts): RolloutRecord {
   const isAccepted = stored.hold !== undefined && stored.hold.id === given.change.settings.acknowledgedHold;
   const before = isAccepted ? proceed(stored, given) : stored;
-  const { awaitsOverdue, crashes, doubtedAt, dying, isOutage, outageAt, problem: harm } = analyze(before, given);
-  const facts = { ...given, soakMs: soakMsOf(given), isOutage };
+  const { awaitsOverdue, crashes, doubtedAt, dying, outageAt, outageSinceMs, problem: harm } = analyze(before, given);
+  const facts = { ...given, soakMs: soakMsOf(given), outageSinceMs };
 
   const [judged, problem] = judgeAttempts(before, facts);
   const hold = nextHold(before.hold, harm ?? problem ?? slotProblem(judged, facts), facts.targets, facts.nowMs);
@@ -105,7 +105,7 @@ function judgeAttempts(before: RolloutRecord, facts: WaveFacts): [RolloutRecord,
  * that have the acknowledged problem are dropped from the list of canaries. The others must still pass.
  */
 function proceed({ hold, ...record }: RolloutRecord, given: RolloutFacts): RolloutRecord {
-  const facts = { ...given, soakMs: soakMsOf(given), isOutage: false };
+  const facts = { ...given, soakMs: soakMsOf(given) };
   const remaining = judgeCanaries(record, facts).filter((canary) => canary.hold?.[0] !== hold?.reason);
   return defined({
     ...record,

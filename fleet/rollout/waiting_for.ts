@@ -76,7 +76,7 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     if (delay !== undefined) return [{ id, ...delay }];
     // Check whether the stored soak (trial period) is still running. A restart of the agent or containers under test
     // ends the soak, but does not delete its record.
-    const soakFacts = { nowMs, soakMs: soakMsFor(record, id, soakMs), isOutage: false };
+    const soakFacts = { nowMs, soakMs: soakMsFor(record, id, soakMs) };
     const { result, soak } = judgeAttempt(target, soaks.get(id), soakFacts);
     const isSoaking = target.stage === "done" && result !== "restarted" && result !== "passed";
     if (!isSoaking || soak === undefined) return [];

@@ -72,7 +72,7 @@ Deno.test("a device of unknown architecture keeps its place if a move would free
   const startedAfterMove = (unknown: Partial<Cohort>, own: Partial<Cohort> = {}) => {
     const cohorts = [{ ...newCohort("unknown"), started: ["d0"], ...unknown }, { ...newCohort("x86_64"), ...own }];
     const given = factsOf([[1, { stage: "underWay", toldAtMs: 0, cohort: "x86_64" }]]);
-    const moved = followPlaces(openRecord({ cohorts }), { ...given, soakMs: 45_000, isOutage: false });
+    const moved = followPlaces(openRecord({ cohorts }), { ...given, soakMs: 45_000 });
     return moved.filter(({ started }) => started.includes("d0")).map(({ name }) => name).join();
   };
   const soaks = [{ id: "d0", soak: { process: 1, since: new Date(0).toISOString() } }];
@@ -126,7 +126,7 @@ Deno.test("a wave does not widen while over a fifth of its first ten devices hav
 
 Deno.test("devices that all went offline during their soak count as soaking until a person proceeds", () => {
   const cohort = { ...newCohort("x86_64"), started: ["d0", "d1", "d2"] };
-  const facts = { ...factsOf([[3, DONE, { isOnline: false }]]), soakMs: OVERDUE_MS, isOutage: false };
+  const facts = { ...factsOf([[3, DONE, { isOnline: false }]]), soakMs: OVERDUE_MS };
   assertEquals([stillSoaking([cohort], facts), stillSoaking([{ ...cohort, excused: 3 }], facts)], [3, 0]);
 });
 

@@ -29,3 +29,6 @@ testSeeds([6000236]);
 
 // A workload silences most devices of one ring, which has also taken a good release. Then a new device joins.
 testSeeds([7000060]);
+
+// A fix fails on some canaries, while the devices that lack it crash every four minutes.
+testSeeds([7100277]);

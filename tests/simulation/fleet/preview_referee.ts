@@ -50,7 +50,10 @@ export class PreviewReferee {
     // A device that has just failed to download an image which the change keeps starts only after its pause.
     const pausing = this.#told().filter((machine) => !machine.canDownload && machine.isFailing(this.#kind));
     const reached = new Set([...started, ...pausing].map(({ id }) => id));
-    assert(started.length <= predicted && predicted <= reached.size && canaries.every((id) => reached.has(id)), problem);
+    assert(
+      started.length <= predicted && predicted <= reached.size && canaries.every((id) => reached.has(id)),
+      problem,
+    );
   }
 
   /**
