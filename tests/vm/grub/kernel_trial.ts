@@ -20,7 +20,7 @@ const SHUTDOWN_HOOKS = "/usr/lib/systemd/system-shutdown";
 const HANG_LINE = "lab: the reboot hangs in";
 const DESCRIBE_SYSTEM = `uname -r; dpkg-query --show; readlink /vmlinuz; ls /usr/lib/modules; cat /boot/grub/grub.cfg
 find /boot -name NvVars -o -type f -exec cksum {} + | sort -k 3`;
-const DESCRIBE_BOOT = "ls /sys/firmware | grep -x efi; findmnt -rno TARGET,FSTYPE | grep ^/boot || true";
+const DESCRIBE_BOOT = "ls /sys/firmware | grep -x efi || true; findmnt -rno TARGET,FSTYPE | grep ^/boot || true";
 
 function metapackage(version: string, kernelName: string): LabPackage {
   return { name: "linux-image-cloud-amd64", version, depends: kernelName };
