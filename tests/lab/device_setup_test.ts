@@ -90,6 +90,7 @@ async function setUp(story: Story): Promise<void> {
     "root:fleet-agent 640 /etc/harmony-fleet/artifact-ca.pem",
     "root:fleet-agent 640 /etc/harmony-fleet/nats-password",
     "root:fleet-agent 640 /etc/harmony-fleet/updater.json",
+    "root:root 644 /etc/harmony-fleet/upgrade-trial",
     "fleet-agent:fleet-agent 700 /var/lib/harmony-fleet/agent",
     "fleet-agent:fleet-agent 700 /var/lib/harmony-fleet/home",
     "root:root 644 /var/lib/harmony-fleet/installed-agents.sha256",

@@ -21,7 +21,7 @@ Deno.test("--zitadel-key configures the identity, and leaves no copy of a replac
       assertEquals((await world.live([...keyed, ...ZITADEL])).code, 0);
     }
     const files = await world.tree(world.device("/etc/harmony-fleet"));
-    assertEquals(Object.keys(files), ["/agent.json", "/updater.json", "/zitadel-key.json"]);
+    assertEquals(Object.keys(files), ["/agent.json", "/updater.json", "/upgrade-trial", "/zitadel-key.json"]);
     assertEquals(files["/zitadel-key.json"], '640 {"userId":"d","keyId":"2"}');
     const { identity } = JSON.parse(await Deno.readTextFile(world.device("/etc/harmony-fleet/agent.json")));
     assertEquals(identitySettings(identity, ""), {
