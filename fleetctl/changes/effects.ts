@@ -4,8 +4,7 @@
  *
  * @module
  */
-import { createHash } from "node:crypto";
-import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
 import type { Effect } from "../../fleet/ports/forecast.ts";
 import type { StagedKind } from "../../fleet/ports/resource_store.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
@@ -47,15 +46,11 @@ export function changeEffects(before: FleetState, after: FleetState, nowMs: numb
     }
     return Array.from(reached, ([name, devices]) => {
       const specs = [was, will].map((resources) => resources.get(name)?.spec ?? null);
-      return { kind, name, digest: digestOf([specs, devices.sort()]) };
+      return { kind, name, digest: canonicalDigest([specs, devices.sort()]) };
     });
   });
 }
 
 export function taskEffect({ canaries, devices, task }: TaskImpact): Effect {
-  return { kind: "TaskRun", name: task, digest: digestOf([canaries, devices]) };
-}
-
-function digestOf(facts: unknown): string {
-  return createHash("sha256").update(canonicalJson(facts)).digest("hex");
+  return { kind: "TaskRun", name: task, digest: canonicalDigest([canaries, devices]) };
 }
