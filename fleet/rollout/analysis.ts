@@ -8,14 +8,7 @@
 import { instantAt } from "../../contracts/core/formats.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { RolloutFacts } from "./change.ts";
-import {
-  type Crashes,
-  crashProbationText,
-  failedBeforeOutage,
-  nextCrashes,
-  nextOutageAt,
-  sampleOf,
-} from "./crashes.ts";
+import { type Crashes, crashProbationText, isExcusedByOutage, nextCrashes, nextOutageAt, sampleOf } from "./crashes.ts";
 import {
   areMany,
   areMost,
@@ -119,8 +112,7 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const silent = silentAmong(changed, record, facts);
   const verdict = judgeCrashes(crashed, crashes, comparison, facts) ??
     judgeSilence(silent, comparison, record, facts);
-  const isFailure = (target: Target) =>
-    outageSinceMs === undefined ? hasFailedByChange(target) : failedBeforeOutage(target, outageSinceMs);
+  const isFailure = (target: Target) => hasFailedByChange(target) && !isExcusedByOutage(target, outageSinceMs);
   return {
     problem: verdict?.problem ?? brakeProblem(changed, isFailure, record, facts),
     dying: verdict?.dying ?? fewDying(new Set([...crashed, ...silent]).size, changed.length),

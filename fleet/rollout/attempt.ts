@@ -6,8 +6,8 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import type { Canary } from "../../contracts/rollouts/rollout_record.ts";
-import { failedBeforeOutage } from "./crashes.ts";
-import { hasFailedByChange, isExpectedBack, type Process, type Target } from "./target.ts";
+import { isExcusedByOutage } from "./crashes.ts";
+import { isExpectedBack, type Process, type Target } from "./target.ts";
 
 /** How long a device can go without progress before it counts as late, in ms. This allows for a slow download. */
 export const LATE_AFTER_MS = 3_600_000;
@@ -63,9 +63,7 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   if (target === undefined) return { result: "withdrawn", soak: stored && { ...stored, order: "withdrawn" } };
   const { fault, heartbeatAtMs, prior, process, stage } = target;
   if (stage === "failed") {
-    const { outageSinceMs } = facts;
-    const cameWithOutage = outageSinceMs !== undefined && !failedBeforeOutage(target, outageSinceMs);
-    if (cameWithOutage && hasFailedByChange(target)) return { result: "paused" };
+    if (isExcusedByOutage(target, facts.outageSinceMs)) return { result: "paused" };
     return fault === "device" || prior === "failing" ? { result: "inconclusive" } : { result: "failed", soak: stored };
   }
   // A person who puts a device on hold might restart it or switch it off. So discard its progress in the soak.

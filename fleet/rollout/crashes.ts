@@ -9,7 +9,7 @@ import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { probationAfter, SOON_AFTER_MS } from "../liveness/exposure.ts";
 import { hash, type Member } from "./sample.ts";
-import type { Target, Targets } from "./target.ts";
+import { hasFailedByChange, type Target, type Targets } from "./target.ts";
 
 export type Crashes = NonNullable<RolloutRecord["crashes"]>;
 type Crash = Crashes[number];
@@ -48,9 +48,14 @@ function precedesOutage(atMs: number, outageSinceMs = Infinity): boolean {
   return atMs < outageSinceMs - OUTAGE_SPREAD_MS;
 }
 
-/** Whether an install had failed before an outage. The outage must not excuse it, or it would end the hold on a bad change. */
-export function failedBeforeOutage({ failedAtMs, fault, tookAtMs = Infinity }: Target, outageSinceMs: number): boolean {
-  return fault === "change" && precedesOutage(failedAtMs ?? tookAtMs, outageSinceMs);
+/**
+ * Whether a present outage excuses a device's failure. It excuses no install that had failed before, or it would end the
+ * hold on a bad change.
+ */
+export function isExcusedByOutage(target: Target, outageSinceMs: number | undefined): boolean {
+  const { failedAtMs, fault, tookAtMs = Infinity } = target;
+  if (outageSinceMs === undefined || !hasFailedByChange(target)) return false;
+  return fault !== "change" || !precedesOutage(failedAtMs ?? tookAtMs, outageSinceMs);
 }
 
 /**
