@@ -27,7 +27,9 @@ export async function deployContainers(story: Story): Promise<void> {
 export async function checkContainers(story: Story, what: string): Promise<void> {
   const { machines, store } = story.world;
   await story.wait("the containers", async () => {
-    return (await store.get("FleetDeployment", "web"))?.status?.ready === DEVICE_IDS.length;
+    // Just after a reboot, the operator's count is still the one from before it.
+    const ready = (await store.get("FleetDeployment", "web"))?.status?.ready;
+    return ready === DEVICE_IDS.length && DEVICE_IDS.every((id) => machines.containersOf(id).length > 0);
   });
   const running = DEVICE_IDS.flatMap((id) => machines.containersOf(id));
   story.check(expectEqual(what, `${DEVICE_IDS.length} x web.app`, tally(running)));
