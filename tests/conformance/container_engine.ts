@@ -35,8 +35,10 @@ export interface EngineWorld {
   readonly write?: (id: string, sizeBytes: number) => void;
   /** Lets the fake do what a real container does whose program has finished starting. */
   readonly becomeReady?: () => void;
-  /** Lets the fake do what a real container does that needs so long to exit after its stop signal. */
-  readonly delayStops?: (stopMs: number) => void;
+  /** Lets the fake do what a real container does that goes on working after its stop signal. */
+  readonly delayStops?: () => void;
+  /** Lets a container of `startSlow()` finish its work. */
+  readonly finishWork: (id: string) => Promise<void>;
   /** Runs a container's health check once, besides what the engine does by itself. */
   readonly check: (container: EngineContainer) => Promise<void>;
   /** Makes a secret on the device. */
@@ -81,10 +83,11 @@ async function assertCode(work: () => Promise<unknown>, code: string): Promise<v
   assertEquals(error.code, code, error.message);
 }
 
-/** Starts a container that needs `stopS` to exit with 0 after its stop signal. A second signal makes it exit with 1. */
-async function startSlow(world: EngineWorld, stopS: number, stopTimeoutS: number): Promise<string> {
-  world.delayStops?.(stopS * 1_000);
-  const script = `trap : TERM; : >/ready; sleep 600 & wait $!; trap 'exit 1' TERM; sleep ${stopS} & wait $!`;
+/** Starts a container that outlives its stop signal. It exits with 0 at `finishWork()`, and with 1 at a second signal. */
+async function startSlow(world: EngineWorld, stopTimeoutS: number): Promise<string> {
+  world.delayStops?.();
+  const work = "sleep 600 & wait $!";
+  const script = `trap 'exit 0' USR1; trap 'trap "exit 1" TERM' TERM; : >/ready; while :; do ${work}; done`;
   const command = ["/bin/sh", "-c", "until [ -e /ready ]; do sleep 0.1; done"];
   const healthCheck = { command, intervalS: 600, timeoutS: 30, retries: 1, startPeriodS: 0 };
   const slow = { command: ["/bin/sh", "-c", script], healthCheck, restartPolicy: "always", stopTimeoutS } as const;
@@ -136,13 +139,14 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
   {
     name: "a stop that is taken over sends no second signal, and the container cannot be removed meanwhile",
     async run(world) {
-      const id = await startSlow(world, 1.5, 120);
+      const id = await startSlow(world, 120);
       await beginStop(world, id);
       const signalled = Promise.withResolvers<{ leftMs: number; timeoutS: number }>();
       const stop = world.engine.stop(id, false, { leftMs: 60_000, onSignalled: signalled.resolve });
       const { leftMs, timeoutS } = await signalled.promise;
       assertEquals([Math.round(leftMs / 1_000), timeoutS], [60, 120]);
       await assertCode(() => world.engine.remove(id), "E_ENGINE_REFUSED");
+      await world.finishWork(id);
       assertEquals(await stop, "stopped");
       const { exitCode, phase } = await only(world, "slow");
       assertEquals([phase, exitCode], ["exited", 0]);
@@ -151,7 +155,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
   {
     name: "a stop tells that it has killed a container at its timeout",
     async run(world) {
-      const id = await startSlow(world, 600, 1);
+      const id = await startSlow(world, 1);
       assertEquals(await world.engine.stop(id), "killed");
       assertEquals((await only(world, "slow")).exitCode, 137);
       assertEquals(await world.engine.stop(id), "stopped");
@@ -160,7 +164,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
   {
     name: "a stop that is taken over kills the container when the time that was left is up",
     async run(world) {
-      const id = await startSlow(world, 600, 120);
+      const id = await startSlow(world, 120);
       await beginStop(world, id);
       assertEquals(await world.engine.stop(id, false, { leftMs: 0 }), "killed");
       const { exitCode, phase } = await only(world, "slow");

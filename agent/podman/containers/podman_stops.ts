@@ -72,6 +72,8 @@ interface Begun {
   readonly endsMs: number;
   /** Absent if somebody else has made the request. */
   readonly answer?: Promise<Answer>;
+  /** Whether an inspection has shown the state `stopping`. Podman never restarts a container that exits from it. */
+  readonly wasStopping: boolean;
 }
 
 export class PodmanStops {
@@ -94,8 +96,8 @@ export class PodmanStops {
     const signal = watch.signal === undefined ? ended.signal : AbortSignal.any([watch.signal, ended.signal]);
     const isDiskFull = await wouldLend();
     const askedMs = clock.monotonicMs();
-    const { answer, endsMs }: Begun = isAdopted
-      ? { endsMs: clock.monotonicMs() + Math.min(watch.leftMs ?? Infinity, found.timeoutS * 1_000) }
+    const { answer, endsMs, wasStopping }: Begun = isAdopted
+      ? { endsMs: askedMs + Math.min(watch.leftMs ?? Infinity, found.timeoutS * 1_000), wasStopping: true }
       : await this.#begin(found, isDiskFull, signal);
     const wasAlive = isAdopted || found.state === "running";
     if (wasAlive) watch.onSignalled?.({ leftMs: endsMs - clock.monotonicMs(), timeoutS: found.timeoutS });
@@ -111,9 +113,9 @@ export class PodmanStops {
       await api.ask({ what: `kill ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/kill` });
     }
     let runs = await inspectContainer(api, id, inspectedRuns);
-    // On a full disk, Podman may have lacked the space to record the exit.
-    if (isDiskFull || runs?.State.Status === "stopping" || !isDown(runs, status)) {
-      await this.kill(id);
+    // On a full disk, Podman may have lacked the space to record the exit, or to clean up after it.
+    if (isDiskFull || runs?.State.Status === "stopping" || !isDown(runs, status, wasStopping)) {
+      await this.kill(id, wasStopping && !isDiskFull);
       runs = await inspectContainer(api, id, inspectedRuns);
     }
     return wasAlive && (!hasEnded || wasKilledAtTimeout(runs?.State.ExitCode, earlyMs)) ? "killed" : "stopped";
@@ -145,14 +147,14 @@ export class PodmanStops {
         signal.throwIfAborted();
         const isOver = answered !== undefined && "status" in answered;
         const state = isOver ? undefined : (await this.#find(id)).state;
-        if (state === "stopping") return { answer, endsMs: clock.monotonicMs() + allowedS * 1_000 };
+        if (state === "stopping") return { answer, endsMs: clock.monotonicMs() + allowedS * 1_000, wasStopping: true };
         if (answered === undefined) continue;
         // Podman also answers with an error if it has stopped the container and then fails to clean up. Ubuntu's
         // AppArmor profiles cause that, because they keep Podman from ending its network helper.
         // On a full disk, Podman cannot even inspect a container whose exit it has no space to record.
         const hasExited = isExited(state) || isDiskFull && state === "";
         if ("error" in answered && !hasExited) throw answered.error;
-        return { answer, endsMs: unsignalledMs + allowedS * 1_000 };
+        return { answer, endsMs: unsignalledMs + allowedS * 1_000, wasStopping: false };
       }
     };
     return isDiskFull ? withRoom(send) : send();
@@ -182,8 +184,13 @@ export class PodmanStops {
     return true;
   }
 
-  /** Kills a container, and makes sure that its restart policy does not bring it back. */
-  kill(id: string): Promise<void> {
+  /**
+   * Kills a container, and makes sure that its restart policy does not bring it back. That can replace the code of an
+   * earlier exit with 137.
+   *
+   * @param wasStopping See {@link Begun.wasStopping}
+   */
+  kill(id: string, wasStopping = false): Promise<void> {
     return this.#options.withRoom(async () => {
       const { api } = this.#options;
       const request = { ...stopRequest(id, KILL_REQUEST_MS), query: { timeout: "0" } };
@@ -193,7 +200,7 @@ export class PodmanStops {
           if (!isOtherRefusal(error) || !isExited((await this.#find(id)).state)) throw error;
           return { status: 304 };
         });
-        if (status === 404 || isDown(await inspectContainer(api, id, inspectedRuns), status)) return;
+        if (status === 404 || isDown(await inspectContainer(api, id, inspectedRuns), status, wasStopping)) return;
         // `init` prepares the container's next run without starting it, and Podman obeys a stop request for a prepared
         // container.
         await api.ask({ what, method: "POST", path: `${containerPath(id)}/init` });
@@ -224,6 +231,11 @@ function isExited(state: string | undefined): boolean {
  * It ignores the request while the container awaits its automatic restart, as a crashing container mostly does. And it
  * forgets an accepted request if the container exits by itself at that moment and is restarted.
  */
-function isDown(runs: ReturnType<typeof inspectedRuns> | null, status: number | undefined): boolean {
-  return runs === null || !keepsRunning(runs) || status === 204 && !runs.RestartCount;
+function isDown(
+  runs: ReturnType<typeof inspectedRuns> | null,
+  status: number | undefined,
+  wasStopping: boolean,
+): boolean {
+  if (runs === null || wasStopping && isExited(runs.State.Status)) return true;
+  return !keepsRunning(runs) || status === 204 && !runs.RestartCount;
 }

@@ -112,6 +112,28 @@ Deno.test("Podman's kill counts as one although a busy device shows the stop's b
   }
 });
 
+Deno.test("a stop that is taken over keeps the exit code, although Podman is slow to clean up after the exit", async () => {
+  // Podman shows `stopping` until conmon has noticed the exit, and then `stopped` until its cleanup has run.
+  for (const stoppingLooks of [1, 2, 3]) {
+    let inspections = 0;
+    const posts: string[] = [];
+    const ask = ({ method, path }: PodmanRequest) => {
+      if (method === "POST") {
+        posts.push(path.split("/").at(-1) ?? "");
+        return Promise.resolve({ status: 304, body: "" });
+      }
+      const State = { Status: inspections++ < stoppingLooks ? "stopping" : "stopped", Pid: GONE, ExitCode: 0 };
+      const found = { State, RestartCount: 2, HostConfig: { RestartPolicy: { Name: "always" } } };
+      return Promise.resolve({ status: 200, body: JSON.stringify(found) });
+    };
+    const clock = new FakeClock();
+    const wouldLend = () => Promise.resolve(false);
+    const stops = new PodmanStops({ api: { ask, expect: ask }, clock, processors: 1, wouldLend, withRoom: (s) => s() });
+    assertEquals(await clock.advanceUntil(stops.stop("a", {}), 10_000), "stopped");
+    assertEquals(posts.includes("init"), false);
+  }
+});
+
 Deno.test("Podman gets three stops at a time for each processor, so that it queues none", async () => {
   const { clock, request, requests, states, stops } = podmanWith();
   const ids = [..."abcdef"];

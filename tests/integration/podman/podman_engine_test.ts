@@ -31,6 +31,7 @@ function realWorld(service: PodmanService): EngineWorld {
       const { code: failed, stderr } = await service.podman("exec", id, "/bin/sh", "-c", `echo ${code} > /exit`);
       if (failed !== 0) throw new Error(stderr);
     },
+    finishWork: async (id) => void await service.podman("kill", "--signal", "USR1", id),
     check: async ({ id }) => void await service.podman("healthcheck", "run", id),
     secret: async (name, value) => {
       await Deno.writeTextFile(`${service.directory}/secret`, value);

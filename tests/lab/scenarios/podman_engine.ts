@@ -69,6 +69,7 @@ const podmanEngine: Scenario = {
             for (const file of ["link", "lower"]) await empty(`${GraphDriver.Data.UpperDir}/../${file}`);
           },
           exit: (container, code) => execute(lab, container, `echo ${code} > /exit`),
+          finishWork: async (id) => void await askPodman(device, `POST /libpod/containers/${id}/kill?signal=USR1`),
           check: async ({ id }) => void await askPodman(device, `GET /libpod/containers/${id}/healthcheck`),
           secret: async (name, value) => {
             await device.write("/root/secret", value);
