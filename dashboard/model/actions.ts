@@ -13,7 +13,6 @@ import { KINDS } from "../../fleet/kinds/registry.ts";
 import { STAGED, targetCounts } from "../../fleet/kinds/staged.ts";
 import { pendingRemoval } from "../../fleet/deployments/removal.ts";
 import type { Forecast } from "../../fleet/ports/forecast.ts";
-import type { Labels } from "../../fleet/resources/kind.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { activeStop } from "../../fleet/schedules/schedule_plan.ts";
 import { rebootObstacle } from "../../fleet/tasks/reboot.ts";
@@ -45,9 +44,9 @@ export interface CommandResult {
 
 /** Reads and writes manifests, as `fleetctl` does. */
 export interface Manifests {
-  /** Returns the resources of a manifest's valid documents, with the labels that it gives them. */
-  subjectsOf(text: string): (Subject & { readonly labels?: Labels | undefined })[];
-  /** Returns a resource's manifest, with nothing redacted. `apply` refuses it once the resource's spec has changed. */
+  /** Returns the resources of a manifest's valid documents. */
+  subjectsOf(text: string): Subject[];
+  /** Returns a resource's manifest, with nothing redacted. `apply` refuses it if it would undo a later edit. */
   textOf(resource: ResourceOf[ResourceKind]): string;
 }
 

@@ -35,7 +35,6 @@ import {
   UNDO_GENERATION,
 } from "../model/actions.ts";
 import { inFormTerms } from "../model/form_terms.ts";
-import { ORIGIN_FIELDS, originFields, undoneLabelChanges } from "../model/manifest_origin.ts";
 import type { Outdated, Preview, Previews, Proposal } from "../model/previews.ts";
 import { readStamps, type Subject } from "../model/stamps.ts";
 import type { Visit } from "../model/visit.ts";
@@ -89,7 +88,7 @@ async function firstFormPage(request: ActionRequest): Promise<Page> {
   const resource = subject && await visit.readStoredResource(subject.kind, subject.name);
   if (resource === null) return missingPage(subject);
   const edited = action === APPLY && resource && manifests &&
-    { stdin: manifests.textOf(resource), ...originFields(resource) };
+    { stdin: manifests.textOf(resource), from: visit.query("from") ?? "" };
   return formPage(request, new URLSearchParams(edited || {}));
 }
 
@@ -125,7 +124,7 @@ async function questionPage(request: ActionRequest, form: URLSearchParams, notic
     !actionsFor(resource.kind, resource, visit.nowMs).includes(action);
   const problem = isMoot
     ? `"${label}" does not apply to ${qualifiedName(resource.kind, resource.metadata.name)} in its present state`
-    : formProblem(action, form, visit.nowMs) ?? await readLabelConflict(request, form, inManifest);
+    : formProblem(action, form, visit.nowMs);
   if (problem !== undefined) return failurePage(request, { form, title }, problem, notice);
   const { command, forecast, ok, prediction, text } = await dryRun(request, form);
   if (!ok) {
@@ -153,26 +152,6 @@ async function questionPage(request: ActionRequest, form: URLSearchParams, notic
       cancel: hasTyped ? withQuery(pathOf(request), { edit: id }) : originOf(request),
     }),
   );
-}
-
-/** Explains why an edited manifest cannot be applied, if it would undo somebody else's change to a label. */
-async function readLabelConflict(
-  { action, visit }: ActionRequest,
-  form: URLSearchParams,
-  inManifest: ReturnType<Manifests["subjectsOf"]> = [],
-): Promise<string | undefined> {
-  const edited = editedSubject(action, form);
-  const wanted = inManifest.find(({ kind, name }) => kind === edited?.kind && name === edited.name);
-  // A manifest without labels leaves the stored ones alone.
-  if (wanted?.labels === undefined) return undefined;
-  const stored = await visit.readStoredResource(wanted.kind, wanted.name);
-  const changes = stored ? undoneLabelChanges(form, stored.metadata.labels ?? {}, wanted.labels) : [];
-  if (changes.length === 0) return undefined;
-  return [
-    `Cannot apply ${qualifiedName(wanted.kind, wanted.name)}: its labels have changed since you opened the manifest`,
-    ...changes.map((change) => `  ${change}`),
-    "Make the same change in your text, or start again from the current manifest.",
-  ].join("\n");
 }
 
 /** Returns the command that a confirmation will run, and what its dry run prints. */
@@ -354,9 +333,7 @@ function submitForm(
 
 function inputForm(request: ActionRequest, form: URLSearchParams): MarkupContent {
   const inputs = typedFields(request.action).map((field) => input(field, form));
-  const hidden = ORIGIN_FIELDS.map((name) =>
-    form.has(name) && h`<input type="hidden" name="${name}" value="${form.get(name) ?? ""}">`
-  );
+  const hidden = form.has("from") && h`<input type="hidden" name="from" value="${form.get("from") ?? ""}">`;
   return submitForm(request, [hidden, inputs], { text: "Preview", style: "primary", cancel: originOf(request, form) });
 }
 

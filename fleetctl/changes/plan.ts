@@ -8,12 +8,14 @@ import { accepts } from "../../contracts/core/codec.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { RESOURCE_KINDS, type ResourceKind, type StoredMetadata } from "../../contracts/resources/resource.ts";
 import { type FieldChange, fieldChanges } from "../../fleet/display/field_changes.ts";
+import { someNames } from "../../fleet/display/format.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceInput, ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { isCanary } from "../../fleet/rollout/target.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
+import { undoneLabelChanges } from "../manifest/exported_labels.ts";
 import { lostLimits } from "./lost_limits.ts";
 
 /** What applying a document did, or would do. `apply -o json` prints it. */
@@ -71,19 +73,25 @@ export function planApply<K extends ResourceKind>(
   return { wanted, result: { kind, name, action, changes, warnings } };
 }
 
+/** Explains why a document must not be applied, if the resource has changed since the document was exported. */
 export function whyOutdated(
   input: ManifestInput,
-  { uid, generation, resourceVersion }: StoredMetadata,
+  { uid, generation, labels = {}, resourceVersion }: StoredMetadata,
 ): string | undefined {
   if (input.uid !== undefined && input.uid !== uid) {
     return "it was deleted and recreated after the document was exported";
   }
-  if (input.generation !== undefined) {
-    if (input.generation === generation) return undefined;
+  if (input.generation === undefined) {
+    if (input.resourceVersion === undefined || input.resourceVersion === resourceVersion) return undefined;
+    return "it has changed since the document was exported";
+  }
+  if (input.generation !== generation) {
     return `the document was exported at generation ${input.generation}, but the resource is now at ${generation}`;
   }
-  if (input.resourceVersion === undefined || input.resourceVersion === resourceVersion) return undefined;
-  return "it has changed since the document was exported";
+  const undone = undoneLabelChanges(input.exportedLabels ?? labels, labels, input.labels ?? labels);
+  if (undone.length === 0) return undefined;
+  return `its labels have changed since the document was exported (${someNames(undone)}); ` +
+    "make the same change in the document, or export it again";
 }
 
 /**

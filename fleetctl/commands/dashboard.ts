@@ -18,6 +18,7 @@ import { readOnlyUser } from "../../lib/bus/read_only.ts";
 import { createLogger } from "../../lib/log.ts";
 import type { ConnectionSettings } from "../connection/settings.ts";
 import { EXIT, type ExitCode, USAGE_HINT } from "../errors.ts";
+import { withExportedLabels } from "../manifest/exported_labels.ts";
 import { readManifest } from "../manifest/read_manifest.ts";
 import { USERS } from "../nats/accounts.ts";
 import { yamlText } from "../render/output.ts";
@@ -34,8 +35,10 @@ Examples:
 
 export const MANIFESTS: Manifests = {
   subjectsOf: (text) => readManifest("-", new TextEncoder().encode(text)).inputs.map(({ input }) => input),
-  textOf: ({ apiVersion, kind, metadata: { generation, labels, name, uid }, spec }) =>
-    yamlText({ apiVersion, kind, metadata: { name, labels, uid, generation }, spec }),
+  textOf: ({ apiVersion, kind, metadata: { generation, labels = {}, name, resourceVersion, uid }, spec }) =>
+    yamlText(
+      withExportedLabels({ apiVersion, kind, metadata: { name, labels, uid, resourceVersion, generation }, spec }),
+    ),
 };
 
 type Fleetctl = (argv: readonly string[], world: FleetctlWorld) => Promise<ExitCode>;

@@ -9,6 +9,7 @@ import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { Labels } from "../../fleet/resources/kind.ts";
 import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { checkManifest, type Manifest, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";
+import { takeExportedLabels } from "./exported_labels.ts";
 
 /**
  * A validated manifest document. Fields such as `paused` stay undefined if the manifest omits them. A default would
@@ -34,6 +35,8 @@ export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
    * `resourceVersion` also changes with every status update and would cause needless conflicts.
    */
   readonly resourceVersion?: string;
+  /** The labels at the time of the export. If set, the document is refused if it would undo a later change to them. */
+  readonly exportedLabels?: Labels;
 }
 
 export type ReleaseInput = InputOf<
@@ -57,5 +60,5 @@ export function decodeManifest(value: unknown): DecodedManifest {
 }
 
 export function inputOf({ kind, metadata, spec }: Manifest): ManifestInput {
-  return { kind, ...metadata, spec } as ManifestInput;
+  return { kind, ...takeExportedLabels(metadata), spec } as ManifestInput;
 }

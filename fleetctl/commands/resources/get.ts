@@ -14,6 +14,7 @@ import { isUnreadable, storedDocument } from "../../../fleet/stores/unreadable.t
 import { shell } from "../../../lib/shell_command.ts";
 import { ofKind } from "../../changes/plan.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
+import { withExportedLabels } from "../../manifest/exported_labels.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../../manifest/read_manifest.ts";
 import { jsonPrinter, listEnvelope, nameLines, yamlStream } from "../../render/output.ts";
 import { renderTable } from "../../render/table.ts";
@@ -200,8 +201,9 @@ async function printForScripts(listing: Listing, query: GetQuery, { terminal }: 
   const { packageMatches, readable, unreadable } = listing;
   const { kind, names, output } = query;
   // Scripts rely on the shape of a list's items, so an unreadable resource is printed only if it was asked for by name.
-  const resources = names.length === 0 ? readable : [...readable, ...unreadable.map(storedDocument)];
-  if (output === "yaml") return await terminal.out(yamlStream(resources));
+  const named = names.length === 0 ? [] : unreadable.map(storedDocument);
+  if (output === "yaml") return await terminal.out(yamlStream([...readable.map(withExportedLabels), ...named]));
+  const resources = [...readable, ...named];
   const printJson = jsonPrinter(output);
   if (printJson === undefined) {
     return await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));

@@ -192,6 +192,11 @@ test("fleetctl's commands work on a cluster, and keep what other tools have writ
   assertEquals([metadata.annotations, spec.paused], [annotations, true]);
   const printed = await fleet.kubectl("get agentrelease stable -o yaml");
   assertEquals(await fleetctl("$K apply -f -", printed), "agentrelease/stable unchanged\n");
+  const exported = await fleetctl("$K get device d1 -o yaml");
+  await fleetctl("$K label device d1 rack=7");
+  assertStringIncludes((await fleet.tryFleetctl("$K apply -f -", exported)).err, "(rack: (none) -> 7)");
+  await fleetctl("$K label device d1 rack-");
+  assertEquals(await fleetctl("$K apply -f -", exported), "device/d1 unchanged\n");
   await fleetctl("$K delete deployment web");
   await world.untilTold("d1", []);
 

@@ -1,0 +1,77 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { MemoryFleet, sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { EXIT } from "../../errors.ts";
+
+const apply = (fleet: MemoryFleet, text: string, flags = "") =>
+  runLine(fleet, `apply -f - ${flags}`, { readInput: () => Promise.resolve(new TextEncoder().encode(text)) });
+const regroup = (text: string) => text.replace("- edge", "- depot");
+
+async function exportTill() {
+  const fleet = await MemoryFleet.open();
+  await fleet.device("till", ["edge"], sampleDeviceStatus(), { site: "lab" });
+  const { out: text } = await runLine(fleet, "get device till -o yaml");
+  return { fleet, text, stored: () => fleet.store.get("Device", "till") };
+}
+
+Deno.test("apply refuses a manifest that would undo a change to a label since its export", async () => {
+  for (
+    const [edit, change, mend] of [
+      ["site=paris --overwrite", "site: lab -> paris", "site: paris"],
+      ["constructor=a", "constructor: (none) -> a", "site: lab\n    constructor: a"],
+      ["site-", "site: lab -> (none)", ""],
+    ] as const
+  ) {
+    const { fleet, stored, text } = await exportTill();
+    assertEquals((await runLine(fleet, `label device till ${edit}`)).code, EXIT.ok);
+    const colleagues = await stored();
+    for (const flags of ["", "--dry-run", "--yes"]) {
+      const { code, err } = await apply(fleet, regroup(text), flags);
+      assertEquals([code, await stored()], [EXIT.conflict, colleagues]);
+      assertEquals(
+        err.split("\n")[0],
+        `fleetctl: Cannot apply device/till: its labels have changed since the document was exported (${change}); ` +
+          "make the same change in the document, or export it again",
+      );
+    }
+    assertEquals((await apply(fleet, regroup(text).replace("site: lab", mend))).out, "device/till configured\n");
+    assertEquals((await stored())?.metadata.labels, colleagues?.metadata.labels);
+  }
+});
+
+Deno.test("apply guards the labels of other kinds too, also if the export had none", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.deployment("web");
+  const { out } = await runLine(fleet, "get deployment web -o yaml");
+  await runLine(fleet, "label deployment web team=shop");
+  assertStringIncludes((await apply(fleet, out)).err, "(team: (none) -> shop)");
+});
+
+Deno.test("apply takes the user's own edit of a label after a new status, twice, and stores no annotation", async () => {
+  const { fleet, stored, text } = await exportTill();
+  const version = (await stored())?.metadata.resourceVersion ?? "";
+  await fleet.store.replaceStatus("Device", "till", sampleDeviceStatus({ capabilities: [] }), version);
+  for (const action of ["configured", "unchanged"]) {
+    assertEquals((await apply(fleet, text.replaceAll("lab\n", "hall\n"))).out, `device/till ${action}\n`);
+  }
+  assertEquals([(await stored())?.metadata.labels?.site, (await stored())?.metadata.annotations], ["hall", undefined]);
+});
+
+Deno.test("apply overwrites labels if the manifest has no version fields, and keeps them if it has no labels", async () => {
+  for (
+    const [removed, site] of [
+      [/^ {2}(uid|generation|resourceVersion):.*\n/gm, "lab"],
+      [/^ {2}labels:\n( {4}.*\n)+/m, "paris"],
+    ] as const
+  ) {
+    const { fleet, stored, text } = await exportTill();
+    await runLine(fleet, "label device till site=paris --overwrite");
+    assertEquals((await apply(fleet, text.replace(removed, ""))).code, EXIT.ok);
+    assertEquals([(await stored())?.metadata.labels?.site, (await stored())?.metadata.annotations], [site, undefined]);
+  }
+});
+
+Deno.test("apply creates an exported resource in another fleet", async () => {
+  const { text } = await exportTill();
+  assertEquals((await apply(await MemoryFleet.open(), text)).out, "device/till created\n");
+});
