@@ -105,9 +105,13 @@ export async function predictChange<K extends ResourceKind>(
   context: CommandContext,
 ): Promise<FleetImpact> {
   const { fleet } = context;
+  const staged = await readFleet(["AgentRelease", "FleetDeployment"], context);
+  // A resource that the listing has skipped might notice the change.
+  const isIdle = !context.malformed?.size && await isIdleChange({ kind, names }, change, staged, fleet.store);
   // A change that nothing notices has the same impact on any fleet, even an empty one.
-  const before = await isIdleChange({ kind, names }, change, fleet.store) ? [] : [
-    ...await readFleet(["Device", "AgentRelease", "FleetDeployment"], context),
+  const before = isIdle ? [] : [
+    ...await readFleet(["Device"], context),
+    ...staged,
     ...await readSkippedDeployments(context),
   ];
   const after = changeResources(before, { kind, names }, change);

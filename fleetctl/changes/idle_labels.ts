@@ -20,28 +20,24 @@ import { mayChangeValues } from "./rollout_targets.ts";
 const DEVICES_MAX = 16;
 
 /**
- * Applies {@link changesIdleLabels} to a change, reading only the named devices and the releases and deployments. False
- * if the devices are many, or if one of those resources is unreadable.
+ * Applies {@link changesIdleLabels} to a change, reading only the named devices. False if the devices are many, or if
+ * one of them is unreadable.
  *
  * @param change Returns a named resource as it would be afterwards, or null if it would be gone
+ * @param staged All releases and deployments
  */
 export async function isIdleChange<K extends ResourceKind>(
   { kind, names }: NamedResources<K>,
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
+  staged: FleetState,
   store: ResourceStore,
 ): Promise<boolean> {
   if (kind !== "Device" || names.length > DEVICES_MAX) return false;
-  let isWhole = true;
-  const skip = () => void (isWhole = false);
   const unread = (error: unknown) => isFleetError(error) ? null : Promise.reject(error);
-  const [releases, deployments, devices] = await Promise.all([
-    store.list("AgentRelease", skip),
-    store.list("FleetDeployment", skip),
-    Promise.all(names.map((name) => store.get("Device", name).catch(unread))),
-  ]);
+  const devices = await Promise.all(names.map((name) => store.get("Device", name).catch(unread)));
   const readable = devices.filter((one) => one !== null);
-  if (!isWhole || readable.length < names.length) return false;
-  const before = [...readable, ...releases, ...deployments];
+  if (readable.length < names.length) return false;
+  const before = [...readable, ...staged];
   return changesIdleLabels(before, changeResources(before, { kind, names }, change));
 }
 
