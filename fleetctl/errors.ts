@@ -13,9 +13,6 @@ import { EXIT_CODES } from "../lib/program.ts";
 import { shell } from "../lib/shell_command.ts";
 import { type ConnectionSettings, secretFileOf } from "./connection/settings.ts";
 
-/** The line that follows a usage error. The dashboard leaves it out, because nobody can type an option there. */
-export const USAGE_HINT = "Run with --help for usage and examples";
-
 /** The exit codes of `fleetctl`. A code never changes its meaning. */
 export const EXIT = {
   ok: 0,
@@ -74,14 +71,24 @@ export class HintedError extends FleetError {
   }
 }
 
-const CONNECTION_LOST = "the connection was lost; use 'fleetctl get' to see what took effect before you retry";
+/** Advice after an error. It has two wordings if a page of the dashboard takes the place of a command. */
+type Hint = string | { readonly inShell: string; readonly onPage: string };
+
+const CHECK_STATE: Hint = {
+  inShell: "check the current state with 'fleetctl get' before you try again",
+  onPage: "check the current state on the resource's page before you try again",
+};
+const CONNECTION_LOST: Hint = {
+  inShell: "the connection was lost; use 'fleetctl get' to see what took effect before you retry",
+  onPage: "the connection was lost; open the resource's page to see what took effect before you retry",
+};
 const SERVER_SLOW = "the server did not answer in time; try again in a minute, and check its load and its log";
 
-const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: string[]]>> = {
+const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: Hint[]]>> = {
   E_USAGE: [EXIT.usage],
   E_CONFIG: [EXIT.usage],
   E_NOT_FOUND: [EXIT.notFound],
-  E_CONFLICT: [EXIT.conflict, "check the current state with 'fleetctl get' before you try again"],
+  E_CONFLICT: [EXIT.conflict, CHECK_STATE],
   E_STATE: [EXIT.conflict],
   E_ZITADEL_UNREACHABLE: [EXIT.unreachable],
   E_ZITADEL_LOGIN: [EXIT.refused, "the token's user needs the manager role Org User Manager"],
@@ -145,8 +152,10 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
 /**
  * Returns the message, the hints and the exit code for an error. `settings` is undefined if the error came before the
  * connection settings were resolved.
+ *
+ * @param isPage Whether a page of the dashboard shows the hints
  */
-export function explainError(error: unknown, settings?: ConnectionSettings) {
+export function explainError(error: unknown, settings?: ConnectionSettings, isPage = false) {
   const readOnly = readOnlyCause(error);
   if (readOnly !== undefined) return { message: readOnly.message, hints: [], exitCode: EXIT.refused };
   const message = errorText(error);
@@ -162,7 +171,8 @@ export function explainError(error: unknown, settings?: ConnectionSettings) {
       exitCode,
     };
   }
-  return { message, hints: connectionHints(error, settings) ?? hints, exitCode };
+  const worded = hints.map((hint) => typeof hint === "string" ? hint : isPage ? hint.onPage : hint.inShell);
+  return { message, hints: connectionHints(error, settings) ?? worded, exitCode };
 }
 
 /**

@@ -73,3 +73,10 @@ Deno.test("explainError() names the login that was refused, and its file, but no
   const value = explain("E_BUS_AUTH", { ...SETTINGS, auth: { kind: "token", token: { value: "s3cret" } } });
   assert(!JSON.stringify(value).includes("s3cret"));
 });
+
+Deno.test("explainError() sends a page's reader to the resource's page after a lost connection", () => {
+  const error = new FleetError("Cannot do it: why", { code: "E_STORE_UNKNOWN_OUTCOME" });
+  assertEquals(explainError(error, undefined, true).hints, [
+    "the connection was lost; open the resource's page to see what took effect before you retry",
+  ]);
+});

@@ -41,7 +41,7 @@ import { addVolume } from "./commands/devices/volume.ts";
 import { addWait } from "./commands/resources/wait.ts";
 import { addWatch } from "./commands/resources/watch.ts";
 import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
-import { EXIT, EXIT_MEANINGS, type ExitCode, explainError, USAGE_HINT } from "./errors.ts";
+import { EXIT, EXIT_MEANINGS, type ExitCode, explainError } from "./errors.ts";
 import { addKubectlHabits, addStatusHints, refuseMisplacedVersion } from "./kubectl_habits.ts";
 import { indentLines } from "./render/description.ts";
 import { fitHelp } from "./render/help.ts";
@@ -112,7 +112,7 @@ export async function runFleetctl(argv: readonly string[], world: FleetctlWorld)
     world.signal.throwIfAborted();
     if (!isFleetError(error)) throw error;
     if (error.code === "E_OUTPUT_CLOSED") return EXIT.outputClosed;
-    const { message, hints, exitCode } = explainError(error, runner.settings);
+    const { message, hints, exitCode } = explainError(error, runner.settings, world.isPage);
     await sayAside(world.terminal, `fleetctl: ${printable(message)}\n${indentLines(hints.map(printable))}`);
     return exitCode;
   }
@@ -155,7 +155,7 @@ export function addCommands(root: Command, runner: CommandRunner): void {
     .version(runner.world.version, "--version", "show fleetctl's version")
     .helpOption("-h, --help", "show help")
     .configureHelp({ subcommandTerm: (command) => command.name() })
-    .showHelpAfterError(USAGE_HINT)
+    .showHelpAfterError(runner.world.isPage ? false : "Run with --help for usage and examples")
     .addHelpText("after", FOOTER);
   root.hook("preAction", (_, command) => void (runner.command = commandText(command)));
   addConnectionOptions(root);

@@ -58,6 +58,8 @@ export interface FleetctlWorld {
   readonly environment: Environment;
   /** Aborts on SIGINT, SIGTERM and SIGHUP. */
   readonly signal: AbortSignal;
+  /** Set if a page of the dashboard shows the output. Nobody can type a command there, and the input is no file. */
+  readonly isPage?: boolean;
   /** Receives what a dry run predicts. */
   readonly onForecast?: ((forecast: Forecast) => void) | undefined;
 }

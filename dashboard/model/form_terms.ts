@@ -11,19 +11,9 @@ const COMMAND = /(?:fleetctl|install\.sh|apt-get|podman) [^'\n]*/;
 const OPTION = /option '--(?<quoted>[a-z-]+) <[^>]+>' argument|(?<=^|[ (])--(?<bare>[a-z][a-z-]*)/;
 const COMMAND_OR_OPTION = new RegExp(`${COMMAND.source}|${OPTION.source}`, "gm");
 
-/** Matches a place in standard input, which `apply` calls `-`: at the start of a problem, or as an earlier definition. */
-const PLACE = /^-:(?:(?<line>\d+):)? |(?<=defined in )-, /gm;
-/** Matches the advice to look at a resource with a command that is not complete enough to paste. */
-const LOOK_UP = /(?<verb>with|use) 'fleetctl get'/g;
-
-/**
- * Replaces each option with the label of its field. An option without a field is marked as that of `fleetctl`. Places in
- * a manifest become line numbers, and pages take the place of `fleetctl get`.
- */
+/** Replaces each option with the label of its field. An option without a field is marked as that of `fleetctl`. */
 export function inFormTerms(text: string, fields: readonly ActionField[]): string {
-  const reworded = text.replaceAll(PLACE, (_, line?: string) => line === undefined ? "" : `line ${line}: `)
-    .replaceAll(LOOK_UP, (_, verb: string) => `${verb === "with" ? "on" : "open"} the resource's page`);
-  return reworded.replaceAll(COMMAND_OR_OPTION, (match, quoted?: string, bare?: string) => {
+  return text.replaceAll(COMMAND_OR_OPTION, (match, quoted?: string, bare?: string) => {
     const option = quoted ?? bare;
     if (option === undefined) return match;
     const field = fields.find(({ name }) => name === option);

@@ -17,7 +17,7 @@ import { mayChangeResources } from "../../fleet/stores/kubernetes/access_review.
 import { readOnlyUser } from "../../lib/bus/read_only.ts";
 import { createLogger } from "../../lib/log.ts";
 import type { ConnectionSettings } from "../connection/settings.ts";
-import { EXIT, type ExitCode, USAGE_HINT } from "../errors.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import { withExportedLabels } from "../manifest/exported_labels.ts";
 import { readManifest } from "../manifest/read_manifest.ts";
 import { USERS } from "../nats/accounts.ts";
@@ -95,9 +95,8 @@ export function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: Flee
     let forecast: Forecast | undefined;
     const printed = { output: "", notes: "", text: "" };
     const printTo = (stream: "output" | "notes") => async (more: string) => {
-      const shown = stream === "notes" ? more.replace(`${USAGE_HINT}\n`, "") : more;
-      printed[stream] += shown;
-      printed.text += shown;
+      printed[stream] += more;
+      printed.text += more;
     };
     const exitCode = await fleetctl(argv, {
       ...world,
@@ -110,6 +109,7 @@ export function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: Flee
         canAsk: false,
         confirm: async () => null,
       },
+      isPage: true,
       onForecast: readDevices && ((found) => forecast = found),
       readInput: async () => new TextEncoder().encode(stdin),
       async openFleet(settings, onMalformed) {

@@ -184,6 +184,8 @@ Deno.test("an edited manifest's errors speak of lines and pages, and its Cancel 
   const again = await send(`?edit=${fieldsOf(text).confirmed}`);
   const mistyped = (await submit((text) => text.replace("groups", "gruops"))).text;
   assertMatch(mistyped, />line \d+: document 1/);
+  assertMatch((await submit((text) => `${text}---\n${text}`)).text, />line \d+: .* is already defined in line 1\n/);
+  assertStringIncludes((await submit(() => "# nothing")).text, ">file: has no documents");
   await edit(fleet, TILL, { metered: true });
   const stale = (await submit(regroup)).text;
   assertMatch(unescaped(stale), /exported at generation.*on the resource's page.*Open the current manifest/s);

@@ -5,6 +5,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
+import { joined } from "../../fleet/display/format.ts";
 import { checkManifest, listItems, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";
 import { memberAt, replaceAt } from "../../lib/manifest/member_at.ts";
 import { validateManifestAt } from "../../lib/manifest/validate_manifest.ts";
@@ -18,8 +19,8 @@ export const MANIFEST_DOCUMENTS_MAX = 10_000;
 export const FLEETCTL_PROBLEMS_MAX = 20;
 
 interface DocumentPlace {
-  /** The file's name as the user gave it. `-` is standard input. */
-  readonly file: string;
+  /** The file's name as the user gave it. `-` is standard input. Undefined for the text of a form. */
+  readonly file: string | undefined;
   /** The document's position in the file, from 1. */
   readonly document: number;
   /** The line number on which the YAML document or field starts, counting from 1. */
@@ -33,7 +34,7 @@ export interface PlacedInput {
 
 /** A problem with its location. A problem with the whole file has no document or line. */
 export interface PlacedProblem extends ManifestProblem {
-  readonly file: string;
+  readonly file?: string | undefined;
   readonly document?: number;
   readonly line?: number;
   /** The document's kind and name as `Kind/name`, if they can be read. */
@@ -50,11 +51,15 @@ const MANIFEST_BOUNDS: YamlBounds = { maxBytes: MANIFEST_MAX_BYTES, maxDocuments
 /**
  * Parses and validates the documents of one file.
  *
- * @param file The file's name, used only in messages
+ * @param file The file's name, used only in messages. Undefined for the text of a form
  * @param bytes The file's content. The caller can stop reading one byte past the size limit, which proves the file too
  * large
  */
-export function readManifest(file: string, bytes: Uint8Array, bounds: YamlBounds = MANIFEST_BOUNDS): ManifestFile {
+export function readManifest(
+  file: string | undefined,
+  bytes: Uint8Array,
+  bounds: YamlBounds = MANIFEST_BOUNDS,
+): ManifestFile {
   const inputs: PlacedInput[] = [];
   const problems: PlacedProblem[] = [];
   let documents: YamlDocument[];
@@ -79,12 +84,17 @@ export function repeatedInputs(inputs: readonly PlacedInput[]): PlacedProblem[] 
       first.set(subject, place);
       return [];
     }
-    const message = `${subject}: is already defined in ${earlier.file}, line ${earlier.line}`;
+    const message = `${subject}: is already defined in ${joined([earlier.file, `line ${earlier.line}`], ", ")}`;
     return [{ ...place, subject, path: "metadata.name", message }];
   });
 }
 
-function readInto(file: string, document: YamlDocument, inputs: PlacedInput[], problems: PlacedProblem[]): void {
+function readInto(
+  file: string | undefined,
+  document: YamlDocument,
+  inputs: PlacedInput[],
+  problems: PlacedProblem[],
+): void {
   const { number, value, problem } = document;
   const found: PlacedProblem[] = [];
   if (problem !== undefined) {

@@ -109,11 +109,13 @@ export function addApply(root: Command, runner: CommandRunner): void {
  */
 export async function readManifests(
   names: readonly string[],
-  world: Pick<FleetctlWorld, "listInputs" | "readInput" | "terminal">,
+  world: Pick<FleetctlWorld, "isPage" | "listInputs" | "readInput" | "terminal">,
 ): Promise<ManifestInput[]> {
   const files = await Promise.all(names.map(async (name) => await world.listInputs?.(name) ?? [name]));
   const manifests = [];
-  for (const file of files.flat()) manifests.push(readManifest(file, await world.readInput(file)));
+  for (const file of files.flat()) {
+    manifests.push(readManifest(world.isPage ? undefined : file, await world.readInput(file)));
+  }
   const inputs = manifests.flatMap(({ inputs }) => inputs);
   const problems = [...manifests.flatMap(({ problems }) => problems), ...repeatedInputs(inputs)];
   if (problems.length === 0) return inputs.map(({ input }) => input);
@@ -124,8 +126,9 @@ export async function readManifests(
 
 export function renderProblems(problems: readonly PlacedProblem[]): string {
   const lines = problems.slice(0, FLEETCTL_PROBLEMS_MAX).map(({ file, line, document, subject, message, hint }) => {
-    const where = document === undefined ? "" : `${withDetail(`document ${document}`, subject)}: `;
-    return `${joined([file, line?.toString()], ":")}: ${where}${joined([message, hint], "; ")}`;
+    const place = file === undefined ? line && `line ${line}` : joined([file, line?.toString()], ":");
+    const where = document && withDetail(`document ${document}`, subject);
+    return [place, where, joined([message, hint], "; ")].filter(Boolean).join(": ");
   });
   if (problems.length > lines.length) lines.push(`and ${problems.length - lines.length} more`);
   return lines.map((line) => `${printable(line)}\n`).join("");
