@@ -25,7 +25,7 @@ Deno.test("a page calls the operator behind only once a change has waited, or ot
   const wait = LIVENESS_OVERDUE_MS;
   assertEquals([isBehind(2, 1, 0), isBehind(3, 1, wait - 1), isBehind(3, 1, wait)], [false, false, true]);
   assertEquals(isBehind(4, 3, 2 * wait), false);
-  view.overdue = [{ what: "Its heartbeat is late", sinceMs: wait }];
+  view.overdue = [{ kind: "heartbeat", what: "Its heartbeat is late", sinceMs: wait }];
   assertEquals(isBehind(4, 3, 2 * wait), true);
 });
 

@@ -14,7 +14,7 @@ import { isStopped } from "../rollout/advice.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS, NOTHING_STARTS } from "./control_plane_findings.ts";
 import { type Finding, instantOf, suggest } from "./finding.ts";
-import type { FleetView, OverdueWork } from "./fleet_view.ts";
+import type { DueWork, FleetView } from "./fleet_view.ts";
 import { subjectOf } from "./resource_health.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "./rollout_findings.ts";
 
@@ -47,15 +47,20 @@ export function unobservedResources(view: FleetView) {
   );
 }
 
-function* overdueWork(view: FleetView): Iterable<OverdueWork> {
+function* overdueWork(view: FleetView): Iterable<DueWork> {
   const unobserved = unobservedResources(view);
   // A dashboard reuses `view.overdue` for a while, during which the operator may do the work.
-  yield* view.overdue.filter(({ change, silent }) => {
-    if (silent) return view.devices.get(silent.name)?.status?.livenessSince === silent.livenessSince;
-    return change === undefined ||
-      unobserved.some(({ metadata, status }) =>
-        metadata.uid === change.uid && (status?.observedGeneration ?? 0) < change.generation
-      );
+  yield* view.overdue.filter((work) => {
+    switch (work.kind) {
+      case "change":
+        return unobserved.some(({ metadata, status }) =>
+          metadata.uid === work.uid && (status?.observedGeneration ?? 0) < work.generation
+        );
+      case "silence":
+        return view.devices.get(work.device)?.status?.livenessSince === work.livenessSince;
+      case "heartbeat":
+        return true;
+    }
   });
   for (const resource of definitionsOf(view).filter(({ status }) => status === undefined)) {
     yield { what: `${subjectOf(resource)} has no status`, sinceMs: Date.parse(resource.metadata.creationTimestamp) };
@@ -71,7 +76,7 @@ function* overdueWork(view: FleetView): Iterable<OverdueWork> {
 
 /** Reports that the operator is down or behind if its own heartbeat or any of its work is overdue. */
 function* operatorDownFindings(view: FleetView, nowMs: number): Iterable<Finding> {
-  const waitedMs = ({ sinceMs = nowMs - LIVENESS_OVERDUE_MS }: OverdueWork) => nowMs - sinceMs;
+  const waitedMs = ({ sinceMs = nowMs - LIVENESS_OVERDUE_MS }: DueWork) => nowMs - sinceMs;
   const { statuses } = view.controlPlane;
   const refused = statuses === undefined ? [] : [{ what: statuses.problem, sinceMs: Date.parse(statuses.since) }];
   const [oldest] = [...refused, ...overdueWork(view)].sort((a, b) => waitedMs(b) - waitedMs(a));
@@ -95,7 +100,7 @@ function* operatorDownFindings(view: FleetView, nowMs: number): Iterable<Finding
 }
 
 /** Says where to look for the operator. With a Kubernetes store it usually runs in that namespace, but need not. */
-function operatorCheck(store: StoreId, { what }: OverdueWork): Pick<Finding, "why" | "command"> {
+function operatorCheck(store: StoreId, { what }: DueWork): Pick<Finding, "why" | "command"> {
   const onServer = shell`systemctl status fleet-operator`;
   if (store.kind === "embedded") return { why: [what], command: onServer };
   return {

@@ -32,17 +32,20 @@ import type { RunTally } from "./run_tally.ts";
 import type { HarmfulRollout } from "./unrecovered_devices.ts";
 
 /** Work that the operator should have done by now. It suggests that the operator is not running. */
-export interface OverdueWork {
+export interface DueWork {
   readonly what: string;
   /** When the work became due. Undefined if that time is not recorded anywhere. */
   readonly sinceMs: number | undefined;
-  /** Set if the work is a change to a release. It is done once the release's status has reached this generation. */
-  readonly change?: { readonly uid: string; readonly generation: number };
-  /** Set if the work is to mark this device as silent. It is done once the device's liveness has a newer time. */
-  readonly silent?: { readonly name: string; readonly livenessSince: string };
-  /** Set if the work is the operator's own heartbeat. */
-  readonly isHeartbeat?: true;
 }
+
+/** Work that takes extra reads to find, with the facts that later tell whether it is done. */
+export type OverdueWork =
+  /** A change to a release. It is done once the release's status has reached this generation. */
+  | DueWork & { readonly kind: "change"; readonly uid: string; readonly generation: number }
+  /** Marking a device as silent. It is done once the device's liveness has a newer time. */
+  | DueWork & { readonly kind: "silence"; readonly device: string; readonly livenessSince: string }
+  /** The operator's own heartbeat. */
+  | DueWork & { readonly kind: "heartbeat" };
 
 export class DeploymentTally extends Tally {
   /**

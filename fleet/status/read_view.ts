@@ -183,8 +183,8 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
   for (const [name, heard] of found) {
     const [status, sinceMs] = [view.devices.get(name)?.status, staleAtMs(heard)];
     if (status && sinceMs < (oldest?.sinceMs ?? Infinity) && overdueLiveness(status, heard, listedAtMs) === "Stale") {
-      const silent = { name, livenessSince: status.livenessSince };
-      oldest = { what: `device/${name} is silent but still marked Online`, sinceMs, silent };
+      const what = `device/${name} is silent but still marked Online`;
+      oldest = { kind: "silence", what, sinceMs, device: name, livenessSince: status.livenessSince };
     }
   }
   const overdue: OverdueWork[] = oldest === undefined ? [] : [oldest];
@@ -194,7 +194,7 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
     for (const change of (await fleet.releaseChanges(name)).found) {
       if (change.uid !== uid || change.generation <= observed) continue;
       const what = `The change to release/${name} has not taken effect`;
-      overdue.push({ what, sinceMs: Date.parse(change.at), change: { uid, generation: change.generation } });
+      overdue.push({ kind: "change", what, sinceMs: Date.parse(change.at), uid, generation: change.generation });
     }
   }
   const heartbeat = await fleet.operatorHeartbeatTime();
@@ -204,10 +204,10 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
 
 /** Drops the sign that the operator's heartbeats have stopped, if they are back. That costs one read, and only then. */
 export async function recheckOperatorHeartbeat(view: FleetView, fleet: FleetAccess): Problem {
-  if (!view.overdue.some(({ isHeartbeat }) => isHeartbeat)) return undefined;
+  if (!view.overdue.some(({ kind }) => kind === "heartbeat")) return undefined;
   const { found, problem } = await fleet.operatorHeartbeatTime();
   if (problem === undefined && missedHeartbeats(view, found, fleet.nowMs()).length === 0) {
-    view.overdue = view.overdue.filter(({ isHeartbeat }) => !isHeartbeat);
+    view.overdue = view.overdue.filter(({ kind }) => kind !== "heartbeat");
   }
   return problem;
 }
@@ -224,7 +224,7 @@ function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, no
   // stopped, an operator is running all the same.
   const isLater = (atMs: number) => atMs > Math.max(sinceMs, lastMs);
   if (devices.values().some(({ status }) => status && isLater(Date.parse(status.livenessSince)))) return [];
-  return [{ what: "Its heartbeats have stopped; they resume a minute after it starts", sinceMs, isHeartbeat: true }];
+  return [{ kind: "heartbeat", what: "Its heartbeats have stopped; they resume a minute after it starts", sinceMs }];
 }
 
 export async function readRunTally(view: FleetView, fleet: FleetAccess, { metadata, status }: TaskRun): Problem {
