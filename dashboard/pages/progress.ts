@@ -270,9 +270,7 @@ async function deviceList<T extends { readonly deviceId: string }>(
     ...hostAndSiteColumns(deviceOf),
     ...columns(liveness, nowMs),
   ];
-  const shown = all.map((column) =>
-    ["ERROR", "DETAIL"].includes(column.title) ? withoutRepeats(column, findingLines) : column
-  );
+  const shown = all.map((column) => column.hasErrors ? withoutRepeats(column, findingLines) : column);
   const list = table("Devices", shown, rows, ({ deviceId }) => resourcePath("Device", deviceId));
   return panel(
     "Devices",

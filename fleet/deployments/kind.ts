@@ -365,6 +365,7 @@ export function deploymentStatusColumns<T extends DeploymentOnDevice>(
     {
       title: "ERROR",
       cuttable: true,
+      hasErrors: true,
       cell: ({ status }) => status.kind === "unreadable" ? status.problem : problemIn(reportedValue(status)),
     },
   ];

@@ -43,6 +43,8 @@ export interface Column<Row> {
    * never move.
    */
   readonly isSparse?: boolean;
+  /** Whether the column holds a row's error, which a page shortens if one of its findings already quotes it. */
+  readonly hasErrors?: boolean;
 }
 
 /** Returns the columns to show for these rows, in screen order, assuming that the screen is wide enough. */

@@ -23,7 +23,7 @@ export function releaseDeviceColumns(name: string) {
     { title: "STATE", cell: ({ device }) => deviceState(device) },
     { title: "REASON", cell: ({ device }) => deviceReason(device) },
     { title: "SINCE", optional: 2, cell: ({ device }) => ageOf(device.status?.upgrade?.updatedAt, nowMs) },
-    { title: "ERROR", cuttable: true, cell: ({ device }) => errorOf(device, name) },
+    { title: "ERROR", cuttable: true, hasErrors: true, cell: ({ device }) => errorOf(device, name) },
   ];
 }
 

@@ -102,6 +102,7 @@ export function taskDeviceColumns<T extends TaskDevice>(liveness: Column<T>[], n
     {
       title: "DETAIL",
       cuttable: true,
+      hasErrors: true,
       cell: ({ status }) => status.kind === "unreadable" ? status.problem : detailOf(reportedValue(status)),
     },
   ];
