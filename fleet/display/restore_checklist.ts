@@ -4,6 +4,14 @@
  *
  * @module
  */
+import { shell } from "../../lib/shell_command.ts";
+import { commandStep } from "./suggestions.ts";
+
+/** The advice for a device or a rollout that waits for the resume. */
+export const RESUME_STEPS = [
+  commandStep("see what the server has forgotten, and repeat it", shell`fleetctl status`),
+  commandStep("then let the fleet continue", shell`fleetctl nats resume`),
+] as const;
 
 const FORGOTTEN_RESOURCES = [
   "Devices enrolled since: give them their groups and labels, or nobody manages their containers.",

@@ -6,10 +6,9 @@
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { isBlockedBy } from "../../contracts/devices/device_blockers.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import { shell } from "../../lib/shell_command.ts";
 import type { Advice } from "../display/blocks.ts";
-import { commandStep } from "../display/suggestions.ts";
 import { counted, someNames } from "../display/format.ts";
+import { RESUME_STEPS } from "../display/restore_checklist.ts";
 import { type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { isPlacedOn } from "../resources/placement.ts";
@@ -53,9 +52,5 @@ export async function refusalAmong(
 }
 
 export function resumeAdvice({ code, problem }: AwaitedResume): Advice {
-  const steps = [
-    commandStep("see what the server has forgotten, and repeat it", shell`fleetctl status`),
-    commandStep("then let the fleet continue", shell`fleetctl nats resume`),
-  ];
-  return { code, problem, steps };
+  return { code, problem, steps: RESUME_STEPS };
 }

@@ -8,7 +8,7 @@ import { blockedMessage, isBlockedBy } from "../../../contracts/devices/device_b
 import type { ReadinessStep } from "../../../contracts/devices/readiness.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { age, joined, withCause, withDetail } from "../../display/format.ts";
-import { FORGOTTEN_DISK } from "../../display/restore_checklist.ts";
+import { FORGOTTEN_DISK, RESUME_STEPS } from "../../display/restore_checklist.ts";
 import { commandStep, logsAction } from "../../display/suggestions.ts";
 import { CHECK_CLOCK } from "./host_problems.ts";
 import { type AffectedDevice, agentLogSteps, type ProblemTable, type Remedy, type Steps } from "./problem_record.ts";
@@ -110,10 +110,7 @@ export const AGENT_PROBLEMS = {
     adviceCode: "ServerWentBack",
     advise: () => ({
       problem: "The server has gone back in time, so the device keeps what it runs and accepts nothing new",
-      steps: [
-        commandStep("repeat what the server has forgotten; for the checklist", shell`fleetctl status`),
-        commandStep("then preview the effect, and free all devices", shell`fleetctl nats resume`),
-      ],
+      steps: RESUME_STEPS,
     }),
   },
   AgentsNotReady: {
