@@ -127,6 +127,7 @@ export class PrivatePasswords {
 
   /** Refuses the private passwords outside of variables, where no secret can take their place. */
   async refuseInFields(): Promise<void> {
+    // The conversion has read more fields since the first survey, such as those under `x-harmony-fleet`.
     await this.survey([]);
     for (const { field, value } of this.#root.readFields()) {
       const found = await this.unwaivedIn(value, field);
