@@ -91,7 +91,7 @@ async function runningFleet() {
   await world.until("Device", "d1", ({ status }) => status?.liveness === "Online");
   await world.groups("d1", ["edge"]);
   await world.deployment("web");
-  await world.untilTold("d1", ["web 1"]);
+  await world.untilCounted("d1", ["web 1"]);
   await world.store.create("TaskRun", { name: "patch", labels: {}, spec: runSpec() });
   const intents = () => world.bus.space.keys(BUCKETS.systemUpgradeIntent);
   await waitUntil("the task's intent", async () => (await intents()).length === 1);
