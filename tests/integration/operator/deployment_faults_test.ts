@@ -129,8 +129,8 @@ test("foreign changes to the bucket are corrected", async (world) => {
   await world.untilTold("d1", ["web 1"]);
   world.workloads("d1");
   await world.untilCounted("d1", ["web 1"]);
-  await bucket.put(generationKey("d1"), new TextEncoder().encode("no generation"));
-  await world.rest();
+  const garbled = await bucket.put(generationKey("d1"), new TextEncoder().encode("no generation"));
+  await waitUntil("the generation's repair", async () => (await bucket.get(generationKey("d1")))?.revision !== garbled);
   await world.untilTold("d1", ["web 1"]);
   await bucket.delete(generationKey("d1"));
   await world.untilCounted("d1", ["web 1"]);
