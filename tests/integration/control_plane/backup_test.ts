@@ -329,7 +329,8 @@ Deno.test("an operator replaces the backup's record of its version before anyone
 
   await using operator = await operatorOf(plane);
   await waitUntil("the operator's own version", async () => await recorded() === BUILD_VERSION);
-  assertEquals(await operator.get("/readyz"), "waiting for 'fleetctl nats resume'\n");
+  // The operator raises its alarm only once the server has acknowledged that record.
+  await waitUntil("the hold", async () => await operator.get("/readyz") === "waiting for 'fleetctl nats resume'\n");
 });
 
 testWithCluster("a generated cluster passes the check, and takes over a single server's backup", async () => {
