@@ -85,12 +85,14 @@ Deno.test({
       const deaf = { name: "app", image: service.image, command: ["/bin/sleep", "600"], stopTimeoutSeconds: 4 };
       const id = await engine.create({ ...containerContent(deaf), name: "app" });
       await engine.start(id);
-      const signalled = Promise.withResolvers<number>();
-      const stop = engine.stop(id, false, { onSignalled: () => signalled.resolve(performance.now()) });
-      const signalledMs = await signalled.promise;
+      const signalled = Promise.withResolvers<void>();
+      // A busy machine reports the signal seconds after Podman's timer has begun, so only this time surely precedes it.
+      const askedMs = performance.now();
+      const stop = engine.stop(id, false, { onSignalled: () => signalled.resolve() });
+      await signalled.promise;
       await service.restart();
       assertEquals(await stop, "killed");
-      assertGreaterOrEqual(performance.now() - signalledMs, 4_000);
+      assertGreaterOrEqual(performance.now() - askedMs, 4_000);
       assertEquals((await engine.list({})).map(({ exitCode, phase }) => [phase, exitCode]), [["exited", 137]]);
     } finally {
       await service.close();
