@@ -7,8 +7,10 @@ import type { BucketName } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import type { BucketSpace } from "../../lib/bus/port.ts";
 
-/** How many devices are read at the same time, to save round trips. */
+/** How many devices get a snapshot at the same time. Each needs a consumer, of which the server allows only so many. */
 export const DEVICE_READS_AT_ONCE = 32;
+/** How many keys are read at the same time, to save round trips. A cluster drops requests once 10,000 are queued. */
+export const KEY_READS_AT_ONCE = 1_024;
 
 /** The read of one device's documents in a bucket. */
 export interface DeviceRead {

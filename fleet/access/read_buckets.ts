@@ -54,7 +54,7 @@ import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { CLOCK_STEP_KEY, steppedAtMs } from "../liveness/clock_step.ts";
 import { readEntryContent } from "../deployments/entries.ts";
 import { getHeartbeat, listHeartbeats } from "./heartbeat_copies.ts";
-import { DEVICE_READS_AT_ONCE, type DeviceRead, isCheaperOneByOne } from "./one_by_one.ts";
+import { type DeviceRead, isCheaperOneByOne, KEY_READS_AT_ONCE } from "./one_by_one.ts";
 import type { HeartbeatTime } from "../liveness/liveness.ts";
 import {
   decodeEntry,
@@ -112,7 +112,7 @@ export async function readHeartbeatTimes(
       else found.set(entry.key, decodeHeartbeatTime(entry, mark));
     });
   } else {
-    await forEachConcurrently(ids, DEVICE_READS_AT_ONCE, async (id) => {
+    await forEachConcurrently(ids, KEY_READS_AT_ONCE, async (id) => {
       const entry = await getHeartbeat(bucket, deviceKey(id));
       if (entry !== null) found.set(id, decodeHeartbeatTime(entry, mark));
     });

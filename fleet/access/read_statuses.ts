@@ -8,17 +8,24 @@ import { deploymentStatus } from "../../contracts/deployments/fleet_deployment.t
 import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { forEachConcurrently } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import { isKey } from "../../lib/bus/key.ts";
 import type { Buckets, BucketSpace, BusEntry } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { decodeEntry, type FleetAccess, type ReceivedStatus, reportedValue } from "../ports/fleet_access.ts";
-import { DEVICE_READS_AT_ONCE, type DeviceRead, isCheaperOneByOne } from "./one_by_one.ts";
+import { DEVICE_READS_AT_ONCE, type DeviceRead, isCheaperOneByOne, KEY_READS_AT_ONCE } from "./one_by_one.ts";
 
 /** The most devices that get a watch each. More share one watch of the whole bucket. */
 const WATCHED_ONE_BY_ONE_MAX = 8;
 /** What reading one device's statuses costs. A consumer takes about as long as 32 KiB of a listing. */
 const ONE_DEVICE: DeviceRead = { bucket: BUCKETS.deploymentStatus, alwaysUpTo: 8, costBytes: 32 * 1_024 };
+/**
+ * The most devices that get a snapshot each. It covers a page of the dashboard, which keeps its snapshots. For more
+ * devices, it takes fewer round trips to list the bucket's keys, and to get theirs. One consumer with a filter for each
+ * device is no cure, because it costs the server more than a listing of the whole bucket.
+ */
+const SNAPSHOTS_MAX = 128;
 /** The shortest and longest delay before a failed watch is reopened. */
 const WATCH_RETRY = { minMs: 1_000, maxMs: 30_000 };
 
@@ -68,11 +75,18 @@ export async function readDeploymentStatuses(bus: Buckets, space: BucketSpace | 
   const bucket = await bus.bucket(BUCKETS.deploymentStatus);
   const wanted = new Set(ids);
   const statuses = new Statuses();
-  const filters = await isCheaperOneByOne(space, ONE_DEVICE, ids.length) ? ids.map(deploymentStatusFilter) : ["*.*"];
-  await forEachConcurrently(filters, DEVICE_READS_AT_ONCE, (filter) =>
-    bucket.snapshot(filter, (entry) => {
-      if (wanted.has(deviceOf(entry.key))) statuses.take(entry);
-    }));
+  const take = (entry: BusEntry | null) => {
+    if (entry !== null && wanted.has(deviceOf(entry.key))) statuses.take(entry);
+  };
+  if (!await isCheaperOneByOne(space, ONE_DEVICE, ids.length)) {
+    await bucket.snapshot("*.*", take);
+  } else if (space === undefined || ids.length <= SNAPSHOTS_MAX) {
+    await forEachConcurrently(ids, DEVICE_READS_AT_ONCE, (id) => bucket.snapshot(deploymentStatusFilter(id), take));
+  } else {
+    // A device can write under a key that `get` refuses. No valid status has such a key.
+    const keys = (await space.keys(bucket.name)).filter((key) => wanted.has(deviceOf(key)) && isKey(key));
+    await forEachConcurrently(keys, KEY_READS_AT_ONCE, async (key) => take(await bucket.get(key)));
+  }
   return { found: new Map(statuses.of(ids)) };
 }
 

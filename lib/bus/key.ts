@@ -9,13 +9,18 @@ import { busError } from "./bus_error.ts";
 const KEY_REGEXP = /^[A-Za-z0-9_=/-]+(?:\.[A-Za-z0-9_=/-]+)*$/;
 const FILTER_REGEXP = /^(?:(?:\*|[A-Za-z0-9_=/-]+)\.)*(?:>|\*|[A-Za-z0-9_=/-]+)$/;
 
+/** Whether a key is dot-separated tokens of letters, digits and `-_=/`, and not too long. */
+export function isKey(key: string): boolean {
+  return key.length <= BUCKET_KEY_MAX_CHARS && KEY_REGEXP.test(key);
+}
+
 /**
  * Checks the syntax of a key.
  *
- * @throws {FleetError} `E_BUS_KEY` unless the key is dot-separated tokens of letters, digits and `-_=/`
+ * @throws {FleetError} `E_BUS_KEY` unless {@link isKey} accepts it
  */
 export function checkKey(key: string): void {
-  if (key.length <= BUCKET_KEY_MAX_CHARS && KEY_REGEXP.test(key)) return;
+  if (isKey(key)) return;
   const expected = `up to ${BUCKET_KEY_MAX_CHARS} characters A-Z a-z 0-9 - _ = / and inner dots`;
   throw busError("E_BUS_KEY", `Cannot use key ${JSON.stringify(key.slice(0, 64))}: expected ${expected}`);
 }

@@ -9,6 +9,9 @@ import { type BusCore, parseJsonAnswer } from "../messaging/bus_core.ts";
 import { API_ERROR, apiError, busError } from "../bus_error.ts";
 import type { BucketExtent, BucketSpace, BucketUsage, EntryVersion } from "../port.ts";
 
+/** The share of a page of keys that the next page repeats. */
+const PAGE_OVERLAP = 0.01;
+
 const OPTIONAL_BUCKETS = new Set(BUCKET_SPECS.filter(({ optional }) => optional).map(({ name }) => name));
 
 export class NatsBucketSpace implements BucketSpace {
@@ -40,15 +43,18 @@ export class NatsBucketSpace implements BucketSpace {
 
   async keys(bucket: BucketName): Promise<string[]> {
     const keyStart = keySubject(bucket, "").length;
-    const keys: string[] = [];
+    const keys = new Set<string>();
+    let offset = 0;
     // Read the keys in pages, because the server answers with at most 100,000 subjects at a time.
     while (true) {
-      const request = { subjects_filter: ">", offset: keys.length };
+      const request = { subjects_filter: ">", offset };
       const info = await this.#core.apiCall(apiSubject("INFO", bucket), request, `list the keys of ${bucket}`);
       const { state, total = 0 } = info as { state: { subjects?: Record<string, number> }; total?: number };
       const subjects = Object.keys(state.subjects ?? {});
-      for (const subject of subjects) keys.push(subject.slice(keyStart));
-      if (subjects.length === 0 || keys.length >= total) return keys;
+      for (const subject of subjects) keys.add(subject.slice(keyStart));
+      if (subjects.length === 0 || offset + subjects.length >= total) return [...keys];
+      // The pages overlap, because a purge between two requests moves later keys onto the page that was already read.
+      offset += Math.ceil(subjects.length * (1 - PAGE_OVERLAP));
     }
   }
 
