@@ -284,7 +284,10 @@ browserTest("one's own dashboard", async (page, t) => {
   });
 
   await t.step("applies no manifest over a release that a colleague has made since the preview", async () => {
-    await edit("typo", (text) => text.replace(/^ +(uid|generation):.*\n/gm, "").replace("Seconds: 0", "Seconds: 1"));
+    await edit(
+      "typo",
+      (text) => text.replace(/^ +(uid|generation|resourceVersion):.*\n/gm, "").replace("Seconds: 0", "Seconds: 1"),
+    );
     await sees(page, ".dialog", "change no containers");
     await world.deployment("typo", { ...shop, podmanV0: { containers: [{ name: "app", image: "r.example/new:2" }] } });
     await confirmOutdated("typo", "r.example/new:2", confirmTwice);
