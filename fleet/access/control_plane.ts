@@ -80,7 +80,10 @@ export async function readAlarm<T extends AlarmTopic>(
 
 async function readAlarms(bus: Pick<Bus, "bucket">, brokerNowMs: number): Promise<Alarms> {
   const topics = Object.keys(ALARM_DECODERS) as AlarmTopic[];
-  const alarms = await Promise.all(topics.map(async (topic) => [topic, await readAlarm(bus, topic, brokerNowMs)]));
+  // Opening a bucket takes a request, so all topics share one.
+  const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
+  const opened = { bucket: () => Promise.resolve(bucket) };
+  const alarms = await Promise.all(topics.map(async (topic) => [topic, await readAlarm(opened, topic, brokerNowMs)]));
   return Object.fromEntries(alarms);
 }
 

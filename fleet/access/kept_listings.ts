@@ -25,7 +25,7 @@ interface Listing {
   copy: Promise<Copy | undefined>;
 }
 
-/** The buckets of a bus. While {@link keep} lasts, a snapshot that is asked for again is kept, and only caught up. */
+/** The buckets of a bus. While {@link keep} lasts, each snapshot is kept, and from then on only caught up. */
 export class KeptListings implements Buckets {
   readonly #bus: Pick<Bus, "bucket" | "onStatus">;
   readonly #clock: Clock;
@@ -72,12 +72,8 @@ export class KeptListings implements Buckets {
       if (nowMs - usedAtMs > LISTING_IDLE_MS) this.#listings.delete(key);
     }
     const key = `${bucket.name} ${filter}`;
-    const listing = this.#listings.get(key);
-    if (listing === undefined) {
-      // Keep nothing the first time, because the largest listings are repeated too rarely to be worth their memory.
-      this.#listings.set(key, { usedAtMs: nowMs, copy: Promise.resolve(undefined) });
-      return await bucket.snapshot(filter, onEntry);
-    }
+    const listing = this.#listings.get(key) ?? { usedAtMs: nowMs, copy: Promise.resolve(undefined) };
+    this.#listings.set(key, listing);
     const reading = listing.copy.then(async (kept) => {
       const isCurrent = kept && nowMs - kept.readAtMs < LISTING_AGE_MAX_MS && await catchUp(kept, bucket, filter);
       const copy = isCurrent ? kept : await readCopy(bucket, filter, nowMs);
@@ -99,8 +95,15 @@ async function readCopy(bucket: KvBucket, filter: string, readAtMs: number): Pro
 
 /** Applies the changes since the copy's last entry. Returns false if the bucket has lost that entry. */
 async function catchUp(copy: Copy, bucket: KvBucket, filter: string): Promise<boolean> {
-  const newest = (await bucket.last?.(filter))?.revision ?? 0;
-  if (newest <= copy.lastRevision) return newest === copy.lastRevision && newest > 0;
+  const newest = await bucket.last?.(filter);
+  if (newest === undefined) return false;
+  if (newest === null || newest.revision <= copy.lastRevision) return (newest?.revision ?? 0) === copy.lastRevision;
+  if (newest.revision === copy.lastRevision + 1) {
+    // The newest entry is the only change, so there is nothing else to download.
+    take(copy.entries, newest);
+    copy.lastRevision = newest.revision;
+    return true;
+  }
   const changes = await bucket.snapshot(filter, (entry) => take(copy.entries, entry), copy.lastRevision + 1);
   copy.lastRevision = Math.max(copy.lastRevision, changes.lastRevision);
   return true;

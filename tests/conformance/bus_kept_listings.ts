@@ -29,7 +29,7 @@ export function testKeptListings(test: RegisterTest): void {
     };
     for (const id of "1234") await bucket.put(`d${id}.a`, bytes(id));
     await bucket.put("d1.b", bytes("other"));
-    assertEquals([await list(), await list(), await list()], [["1234", 4], ["1234", 4], ["1234", 0]]);
+    assertEquals([await list(), await list()], [["1234", 4], ["1234", 0]]);
 
     await bucket.delete("d2.a");
     const revision = await bucket.put("d1.a", bytes("5"));
@@ -44,5 +44,20 @@ export function testKeptListings(test: RegisterTest): void {
       await clock.advance(LISTING_IDLE_MS);
     }
     assertEquals(await list(), ["4", 1]);
+  });
+
+  test("a kept listing takes no new snapshot while it is empty, or for a single change", async (world) => {
+    const bucket = await world.bus.bucket(NAME);
+    const snapshot = bucket.snapshot.bind(bucket);
+    let snapshots = 0;
+    bucket.snapshot = (...args) => (snapshots++, snapshot(...args));
+    const listings = new KeptListings({ bucket: async () => bucket, onStatus: () => () => {} }, new FakeClock());
+    using _ = listings.keep();
+    const list = async () => [...(await snapshotMap(await listings.bucket(NAME), "*.a")).keys()];
+    assertEquals([await list(), await list()], [[], []]);
+    await bucket.put("d1.a", bytes("1"));
+    assertEquals(await list(), ["d1.a"]);
+    await bucket.delete("d1.a");
+    assertEquals([await list(), snapshots], [[], 1]);
   });
 }
