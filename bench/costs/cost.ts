@@ -3,10 +3,8 @@
  *
  * @module
  */
+import { IMAGES_REUSE } from "../../dashboard/model/visit.ts";
 import { LISTING_AGE_MAX_MS } from "../../fleet/access/kept_listings.ts";
-
-/** For how long the dashboard reuses its findings about images, in s: for each device, and at most. */
-const IMAGES_REUSE = { perDeviceS: 2, maxS: 540 };
 
 export interface Cost {
   readonly cpuS: number;
@@ -25,9 +23,8 @@ export function perMinute({ cpuS, peakMib, receivedMib, roundTrips }: Cost, seco
  * Adds the reads that are too rare to fall into a measurement to an open page's cost per minute. It assumes the worst:
  * that the page's whole first load is repeated as often as the most frequent of those reads.
  */
-export function withRareReads(minute: Cost, firstLoad: Cost, { openS, size }: { openS: number; size: number }): Cost {
-  const imagesS = Math.min(IMAGES_REUSE.maxS, IMAGES_REUSE.perDeviceS * size);
-  const rare = perMinute(firstLoad, imagesS > openS ? imagesS : LISTING_AGE_MAX_MS / 1_000);
+export function withRareReads(minute: Cost, firstLoad: Cost): Cost {
+  const rare = perMinute(firstLoad, Math.min(IMAGES_REUSE.minMs, LISTING_AGE_MAX_MS) / 1_000);
   return {
     cpuS: minute.cpuS + rare.cpuS,
     peakMib: Math.max(minute.peakMib, rare.peakMib),

@@ -8,6 +8,5 @@ Deno.test("perMinute() scales all but the peak", () => {
 });
 
 Deno.test("withRareReads() repeats the first load as often as the first read that the measurement misses", () => {
-  const total = (size: number) => withRareReads(cost(1, 80), cost(90, 200), { openS: 60, size });
-  assertEquals([10, 90, 20_000].map(total), [cost(10, 200), cost(31, 200), cost(11, 200)]);
+  assertEquals(withRareReads(cost(1, 80), cost(90, 200)), cost(11, 200));
 });

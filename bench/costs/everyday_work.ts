@@ -4,11 +4,6 @@
  * @module
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import {
-  DASHBOARD_POLL_MS,
-  DASHBOARD_READ_KEPT_MS,
-  DASHBOARD_READ_REST_FACTOR,
-} from "../../dashboard/model/live_fleet.ts";
 import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
 import type { FleetRun } from "../fleet/processes.ts";
 import { deviceIds } from "../fleet/simulated_device.ts";
@@ -127,15 +122,12 @@ interface OpenPage {
 async function measureOpenPage(builds: readonly MeteredFleetctl[], page: OpenPage, run: CostsRun) {
   const { measured, path, prepare, work } = page;
   await using stack = new AsyncDisposableStack();
-  const startedMs = performance.now();
   const opened = await Promise.all(builds.map(async (build) => {
     const [dashboard] = await build.startDashboard(stack);
     return { name: build.name, dashboard, firstLoad: await dashboard.load(path) };
   }));
   if (prepare !== undefined) {
-    // The dashboard keeps a listing only when it reads that for the second time, which must not count as recurring.
-    const restMs = Math.min(DASHBOARD_READ_KEPT_MS, DASHBOARD_READ_REST_FACTOR * (performance.now() - startedMs));
-    const prepared = Promise.all([prepare(), sleep(restMs + 2 * DASHBOARD_POLL_MS)]);
+    const prepared = prepare();
     await Promise.all(opened.map(({ dashboard }) => dashboard.keepOpen(path, prepared)));
     await Promise.all(opened.map(({ dashboard }) => dashboard.untilIdle()));
   }
@@ -143,7 +135,7 @@ async function measureOpenPage(builds: readonly MeteredFleetctl[], page: OpenPag
   await Promise.all(opened.map(async ({ dashboard, firstLoad, name }) => {
     const minute = await dashboard.keepOpen(path, ended);
     // The baseline is charged only with what it was seen to read.
-    run.record(`open ${path}, ${work}`, name, name === TODAY ? withRareReads(minute, firstLoad, run) : minute);
+    run.record(`open ${path}, ${work}`, name, name === TODAY ? withRareReads(minute, firstLoad) : minute);
   }));
 }
 

@@ -36,6 +36,22 @@ export const DASHBOARD_READ_REST_FACTOR = 8;
 /** The cached result of a read is dropped once no page has asked for it for this long, in ms. */
 export const DASHBOARD_READ_KEPT_MS = 60_000;
 
+/** The longest reuse of a read whose basis has not changed, in ms. */
+export const DASHBOARD_READ_UNCHANGED_MS = 50_000;
+/** How long a read is still repeated after its basis has changed, in ms. A record may be written after its resource. */
+export const DASHBOARD_READ_SETTLE_MS = 5_000;
+
+/** For how long a read without a problem is reused, counted from its start. */
+export interface Reuse {
+  /** It is reused for this long in any case. */
+  readonly minMs?: number;
+  /**
+   * A text that changes when the result is likely to change. While the text stays the same, the read is reused for up
+   * to {@link DASHBOARD_READ_UNCHANGED_MS}.
+   */
+  readonly basis?: string;
+}
+
 export interface Read<T> {
   /** The result of the latest successful read, or undefined if there has been none. */
   readonly value: T | undefined;
@@ -51,8 +67,16 @@ interface Entry {
   /** When the value may be read again, on the monotonic clock. Infinite while a read is running. */
   dueAtMs: number;
   usedAtMs: number;
+  /** The latest {@link Reuse.basis}, and when it was first given. */
+  basis?: { readonly text: string; readonly sinceMs: number };
   /** Resolves when the running read ends, or when pages should stop waiting for it. */
   boundedWait?: Promise<void>;
+}
+
+/** Whether an entry's result was read well after the last change of its basis, and is recent enough. */
+function isUnchanged({ basis, problem, result, usedAtMs }: Entry): boolean {
+  return basis !== undefined && result !== undefined && problem === undefined &&
+    result.atMs - basis.sinceMs >= DASHBOARD_READ_SETTLE_MS && usedAtMs - result.atMs < DASHBOARD_READ_UNCHANGED_MS;
 }
 
 export class ReadCache {
@@ -66,17 +90,16 @@ export class ReadCache {
   /**
    * Returns the value cached under `key`, which must identify what `load` reads. If the value is stale, calls `load`
    * and waits briefly for its result. Never rejects.
-   *
-   * @param reuseMs For how long a read without a problem is reused at least, from its start
    */
-  async get<T>(key: string, load: () => Promise<T>, reuseMs = 0): Promise<Read<T>> {
+  async get<T>(key: string, load: () => Promise<T>, { basis, minMs = 0 }: Reuse = {}): Promise<Read<T>> {
     const entry = this.#entries.get(key) ?? { dueAtMs: -Infinity, usedAtMs: 0 };
     this.#entries.set(key, entry);
     entry.usedAtMs = this.#clock.monotonicMs();
-    if (entry.usedAtMs >= entry.dueAtMs) {
+    if (basis !== undefined && basis !== entry.basis?.text) entry.basis = { text: basis, sinceMs: entry.usedAtMs };
+    if (entry.usedAtMs >= entry.dueAtMs && !isUnchanged(entry)) {
       const ended = new AbortController();
       entry.boundedWait = pause(this.#clock, DASHBOARD_READ_WAIT_MS, ended.signal);
-      void this.#refresh(entry, load, reuseMs).then(() => ended.abort());
+      void this.#refresh(entry, load, minMs).then(() => ended.abort());
     }
     await entry.boundedWait;
     const { problem, result } = entry;
@@ -103,7 +126,8 @@ export class ReadCache {
     try {
       const value = await load();
       entry.problem = (value as { problem?: string } | null | undefined)?.problem;
-      entry.result = { value, atMs, reuseMs: entry.problem === undefined ? reuseMs : 0 };
+      const longestMs = Math.max(reuseMs, entry.basis === undefined ? 0 : DASHBOARD_READ_UNCHANGED_MS);
+      entry.result = { value, atMs, reuseMs: entry.problem === undefined ? longestMs : 0 };
       restMs = Math.max(restMs, (this.#clock.monotonicMs() - atMs) * DASHBOARD_READ_REST_FACTOR);
     } catch (error) {
       entry.problem = errorText(error);
@@ -139,7 +163,7 @@ type Watch = Pick<Informer, "hasSynced" | "isCurrent" | "run" | "synced">;
 export class LiveFleet {
   readonly fleet: FleetAccess;
   readonly view = new FleetView();
-  readonly reads = new ReadCache(systemClock);
+  readonly reads: ReadCache;
   readonly operatorGrace = new OperatorGrace();
   readonly states = new Map<AgentState, number>();
   /** The decoding error of each unreadable resource, by kind and name. */
@@ -149,6 +173,8 @@ export class LiveFleet {
    * reads.
    */
   isStoreUnused: boolean;
+  /** How often a device has been added, changed or removed. */
+  deviceChanges = 0;
   readonly #log: Logger;
   readonly #definitions: readonly Watch[];
   readonly #devices: Watch;
@@ -157,8 +183,9 @@ export class LiveFleet {
   #isAnswering = true;
   #currentAtMs: number;
 
-  constructor(fleet: FleetAccess, log: Logger) {
+  constructor(fleet: FleetAccess, log: Logger, readClock: Clock = systemClock) {
     this.fleet = fleet;
+    this.reads = new ReadCache(readClock);
     this.view.store = fleet.store.id;
     this.isStoreUnused = fleet.isStoreUnused ?? false;
     this.#log = log;
@@ -267,6 +294,7 @@ export class LiveFleet {
     const keepsOrder = before !== undefined && device !== null && siteAndHostKey(before) === siteAndHostKey(device);
     if (!keepsOrder) this.#sortedNames = undefined;
     this.view.putDevice(name, device);
+    this.deviceChanges++;
   }
 
   #watch<K extends ResourceKind>(kind: K, put: (name: string, resource: ResourceOf[K] | null) => void): Watch {

@@ -4,6 +4,8 @@ import {
   DASHBOARD_READ_FRESH_MS,
   DASHBOARD_READ_KEPT_MS,
   DASHBOARD_READ_REST_FACTOR,
+  DASHBOARD_READ_SETTLE_MS,
+  DASHBOARD_READ_UNCHANGED_MS,
   DASHBOARD_READ_WAIT_MS,
   ReadCache,
 } from "./live_fleet.ts";
@@ -41,7 +43,8 @@ Deno.test("a costly read is reused without counting as old, unless it has failed
   const clock = new FakeClock();
   const cache = new ReadCache(clock);
   let reads = 0;
-  const get = () => cache.get("key", async () => ++reads === 2 ? Promise.reject(new Error("gone")) : reads, 50_000);
+  const get = () =>
+    cache.get("key", async () => ++reads === 2 ? Promise.reject(new Error("gone")) : reads, { minMs: 50_000 });
   await get();
   await clock.advance(49_999);
   assertEquals(await get(), { value: 1, ageMs: 0, problem: undefined });
@@ -54,8 +57,28 @@ Deno.test("a costly read is reused without counting as old, unless it has failed
 Deno.test("a costly read is not reused if it says that it is incomplete", async () => {
   const clock = new FakeClock();
   const cache = new ReadCache(clock);
-  const get = (problem?: string) => cache.get("key", async () => ({ problem }), 540_000);
+  const get = (problem?: string) => cache.get("key", async () => ({ problem }), { minMs: 540_000 });
   assertEquals((await get("no such bucket")).problem, "no such bucket");
   await clock.advance(DASHBOARD_READ_FRESH_MS);
   assertEquals(await get(), { value: { problem: undefined }, ageMs: 0, problem: undefined });
+});
+
+Deno.test("a read is repeated for a moment after its basis has changed, and otherwise rarely", async () => {
+  const clock = new FakeClock();
+  const cache = new ReadCache(clock);
+  let reads = 0;
+  const steps = [
+    [0, "a", 1],
+    [DASHBOARD_READ_SETTLE_MS, "a", 2],
+    [DASHBOARD_READ_UNCHANGED_MS - 1, "a", 2],
+    [1, "a", 3],
+    [DASHBOARD_READ_FRESH_MS, "b", 4],
+    [DASHBOARD_READ_FRESH_MS, "b", 5],
+    [DASHBOARD_READ_SETTLE_MS, "b", 6],
+    [DASHBOARD_READ_SETTLE_MS, "b", 6],
+  ] as const;
+  for (const [ms, basis, value] of steps) {
+    await clock.advance(ms);
+    assertEquals(await cache.get("key", async () => ++reads, { basis }), { value, ageMs: 0, problem: undefined });
+  }
 });

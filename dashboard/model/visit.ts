@@ -19,7 +19,8 @@ import {
   whyUnanswerable,
 } from "../../fleet/devices/listing/packages.ts";
 import { imageUsers } from "../../fleet/devices/listing/search.ts";
-import type { FleetAccess, History } from "../../fleet/ports/fleet_access.ts";
+import { ALARM_VALID_MS } from "../../fleet/ports/alarms.ts";
+import type { DeploymentListing, FleetAccess, History } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/resources/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { readRolloutsInFull } from "../../fleet/kinds/staged.ts";
@@ -40,18 +41,19 @@ import {
 import { type StatusReport, statusReport } from "../../fleet/status/report.ts";
 import { talliedDeployments } from "../../fleet/status/rollout_findings.ts";
 import { reportedRuns } from "../../fleet/status/task_findings.ts";
-import { DASHBOARD_OLD_AFTER_MS, type LiveFleet } from "./live_fleet.ts";
+import { DASHBOARD_OLD_AFTER_MS, type LiveFleet, type Reuse } from "./live_fleet.ts";
+import { milestonesOf } from "./milestones.ts";
 
-/** For how long a read of the status report is reused, in ms: for each device of the fleet, and at most. */
-interface Reuse {
-  readonly perDeviceMs: number;
-  readonly maxMs: number;
-}
-
-/** For the checks that every page repeats. A stopped operator must show less than a minute late. */
-const CHECKS_REUSE: Reuse = { perDeviceMs: 200, maxMs: 50_000 };
+/** For the checks of heartbeats and bucket sizes. A stopped operator must show less than a minute late. */
+const CHECKS_REUSE = { minMs: 50_000 };
+/** For the operator's alarms. A reuse of half their lifetime misses none. */
+const ALARMS_REUSE = { minMs: ALARM_VALID_MS / 2 };
+/** For the heartbeats in a list of devices. A device normally sends one every 30 seconds. */
+const SEEN_REUSE = { minMs: 15_000 };
 /** For the findings about images, which take every report of every device. They may be ten minutes old. */
-const IMAGES_REUSE: Reuse = { perDeviceMs: 2_000, maxMs: 540_000 };
+export const IMAGES_REUSE = { minMs: 540_000 };
+/** How long the causes of devices' trouble are reused, in ms for each device. In a large fleet, some always changes. */
+const CAUSES_REUSE_PER_DEVICE_MS = 200;
 
 /**
  * The fleet's status report. `isComplete` is false while data that could reveal more problems (findings) is still
@@ -99,8 +101,7 @@ export class Visit {
     load: (fleet: FleetAccess) => Promise<T>,
     reuse?: Reuse,
   ): Promise<T | undefined> {
-    const reuseMs = reuse && Math.min(reuse.maxMs, reuse.perDeviceMs * this.live.view.devices.size);
-    const { ageMs, problem, value } = await this.live.reads.get(key, () => load(this.live.fleet), reuseMs);
+    const { ageMs, problem, value } = await this.live.reads.get(key, () => load(this.live.fleet), reuse);
     // Add no note while the dashboard has lost contact with the fleet, because a banner already says so.
     if (problem !== undefined && this.live.oldSinceMs === undefined) {
       this.notes.add(`Part of this page is missing or old: ${problem}`);
@@ -109,11 +110,16 @@ export class Visit {
     return value;
   }
 
+  /** Reads data that changes only when a release, deployment, run or schedule reaches a milestone. */
+  readAtMilestones<T extends object>(key: string, load: (fleet: FleetAccess) => Promise<T>): Promise<T | undefined> {
+    return this.read(key, load, { basis: milestonesOf(this.live.view) });
+  }
+
   async readHistory<T>(
     key: string,
     load: (fleet: FleetAccess) => Promise<History<T>>,
   ): Promise<readonly T[] | undefined> {
-    const history = await this.read(key, load);
+    const history = await this.readAtMilestones(key, load);
     if (history?.unreadable.length) {
       this.notes.add(`Unreadable history records are left out, such as ${history.unreadable[0]}`);
     }
@@ -136,9 +142,13 @@ export class Visit {
   /** Adds the latest heartbeats to one page of devices. */
   async deviceRows(devices: readonly Device[]): Promise<readonly ResourceRow<Device>[]> {
     const names = devices.map(({ metadata }) => metadata.name);
-    const times = await this.read(`seen ${names}`, (fleet) => fleet.heartbeatTimes(names));
+    // Judge heartbeats as of their read, and only for the liveness that the devices had then. Otherwise a heartbeat that
+    // has merely not been read yet would make its device look silent.
+    const key = `seen ${names} ${devices.map(({ status }) => status?.livenessSince)}`;
+    const load = async (fleet: FleetAccess) => ({ ...await fleet.heartbeatTimes(names), atMs: fleet.nowMs() });
+    const times = await this.read(key, load, SEEN_REUSE);
     if (times === undefined || this.live.oldSinceMs !== undefined) return devices;
-    const { notes, rows } = await loadLiveness(devices, { ...this.live.fleet, heartbeatTimes: async () => times });
+    const { notes, rows } = await loadLiveness(devices, { heartbeatTimes: async () => times, nowMs: () => times.atMs });
     for (const note of notes) this.notes.add(note);
     return rows;
   }
@@ -185,13 +195,19 @@ export class Visit {
 
   /** Loads the tally of a run's or deployment's device results into the view. Returns whether the read has finished. */
   async loadTally(resource: TaskRun | FleetDeployment): Promise<boolean> {
-    const { view } = this.live;
-    const { uid } = resource.kind === "TaskRun" ? resource.metadata : resourceIdentity(resource.metadata);
-    return await this.#loadIntoView(
-      uid,
-      (fleet) =>
-        resource.kind === "TaskRun" ? readRunTally(view, fleet, resource) : readDeploymentTally(view, fleet, uid),
-    );
+    if (resource.kind === "FleetDeployment") return await this.loadTargets(resource) !== undefined;
+    return await this.#loadIntoView(resource.metadata.uid, (fleet) => readRunTally(this.live.view, fleet, resource));
+  }
+
+  /** Reads a deployment's entries and reports, and loads their tally into the view. Undefined until they are read. */
+  async loadTargets({ metadata }: FleetDeployment): Promise<DeploymentListing | undefined> {
+    if (!this.live.isLoaded) return undefined;
+    const { uid } = resourceIdentity(metadata);
+    return await this.read(uid, async (fleet) => {
+      const listing = await fleet.deployments({ deploymentId: uid });
+      await readDeploymentTally(this.live.view, { nowMs: fleet.nowMs, deployments: async () => listing }, uid);
+      return listing;
+    });
   }
 
   /**
@@ -229,14 +245,19 @@ export class Visit {
     const { isLoaded, reads, view } = this.live;
     if (!reads.has("overdue")) view.overdue = [];
     if (!reads.has("control plane")) view.controlPlane = {};
+    const causesReuse = {
+      minMs: Math.min(CHECKS_REUSE.minMs, CAUSES_REUSE_PER_DEVICE_MS * view.devices.size),
+      basis: `${milestonesOf(view)} ${this.live.deviceChanges}`,
+    };
     const [usage, ...checks] = await Promise.all([
       this.read("buckets", (fleet) => fleet.bucketUsage(), CHECKS_REUSE),
       this.#loadIntoView("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs()), CHECKS_REUSE),
       this.#loadIntoView("operator", (fleet) => recheckOperatorHeartbeat(view, fleet)),
-      this.#loadIntoView("control plane", (fleet) => readControlPlaneState(view, fleet)),
-      this.#loadIntoView("deaths", (fleet) => readHarmfulRollouts(view, fleet), CHECKS_REUSE),
-      this.#loadIntoView("changes", (fleet) => readChangesOfSample(view, fleet), CHECKS_REUSE),
-      this.#loadIntoView("images", (fleet) => readImages(view, fleet), IMAGES_REUSE),
+      this.#loadIntoView("control plane", (fleet) => readControlPlaneState(view, fleet), ALARMS_REUSE),
+      this.#loadIntoView("deaths", (fleet) => readHarmfulRollouts(view, fleet), causesReuse),
+      this.#loadIntoView("changes", (fleet) => readChangesOfSample(view, fleet), causesReuse),
+      // The largest listing is repeated too rarely to be worth its memory.
+      this.#loadIntoView("images", (fleet) => readImages(view, fleet.withoutKeptListings()), IMAGES_REUSE),
       this.#loadIntoView("undo", (fleet) => readUndoable(view, fleet)),
       this.#loadIntoView("pauses", (fleet) => readPauses(view, fleet)),
       ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view)].map((resource) => this.loadTally(resource)),

@@ -6,7 +6,6 @@
  */
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { WaveStatus } from "../../contracts/rollouts/rollout_record.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
 import {
@@ -162,12 +161,8 @@ export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Promise<
 }
 
 export async function deploymentProgress(visit: Visit, deployment: FleetDeployment): Promise<MarkupContent> {
-  const { uid } = resourceIdentity(deployment.metadata);
-  const [listing] = await Promise.all([
-    visit.read(`targets ${uid}`, (fleet) => fleet.deployments({ deploymentId: uid })),
-    visit.loadTally(deployment),
-  ]);
-  if (listing === undefined || !visit.live.view.deploymentTallies.has(uid)) return panel("Progress", READING);
+  const listing = await visit.loadTargets(deployment);
+  if (listing === undefined) return panel("Progress", READING);
   const targets = targetsOfDeployment(deployment, listing.found, visit.live.view.devices);
   const inPhase = (phase: string) => targets.filter((target) => isCountedAs(target, phase));
   const activity = deploymentActivity(visit.live.view, deployment, visit.nowMs);

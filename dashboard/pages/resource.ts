@@ -381,6 +381,9 @@ async function refusesUndo(visit: Visit, resource: StagedResource): Promise<bool
   // An undo that restores targets needs no earlier version.
   if (isRemovalPending(resource)) return false;
   const { generation, uid } = resource.metadata;
-  const way = await visit.read(`way back ${uid} ${generation}`, (fleet) => readRollbackTargets(resource, fleet));
+  const way = await visit.readAtMilestones(
+    `way back ${uid} ${generation}`,
+    (fleet) => readRollbackTargets(resource, fleet),
+  );
   return way !== undefined && way.lastGood === undefined;
 }

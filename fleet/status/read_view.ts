@@ -242,7 +242,11 @@ export async function readRunTally(view: FleetView, fleet: FleetAccess, { metada
   return problem;
 }
 
-export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, deploymentId: string): Problem {
+export async function readDeploymentTally(
+  view: FleetView,
+  fleet: Pick<FleetAccess, "deployments" | "nowMs">,
+  deploymentId: string,
+): Problem {
   const { found, problem } = await fleet.deployments({ deploymentId });
   const tally = new DeploymentTally();
   const spec = view.deployments.values().find(({ metadata }) => resourceIdentity(metadata).uid === deploymentId)?.spec;
