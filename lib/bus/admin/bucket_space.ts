@@ -9,7 +9,7 @@ import { type BusCore, parseJsonAnswer } from "../messaging/bus_core.ts";
 import { API_ERROR, apiError, busError } from "../bus_error.ts";
 import type { BucketExtent, BucketSpace, BucketUsage, EntryVersion } from "../port.ts";
 
-/** The share of a page of keys that the next page repeats. */
+/** The share of a page of keys that the next page repeats. It makes up for 1,000 purges between two pages. */
 const PAGE_OVERLAP = 0.01;
 
 const OPTIONAL_BUCKETS = new Set(BUCKET_SPECS.filter(({ optional }) => optional).map(({ name }) => name));
