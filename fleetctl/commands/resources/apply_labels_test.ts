@@ -1,4 +1,5 @@
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { LABEL_VALUE_MAX_CHARS, LABELS_MAX, RESOURCE_NAME_MAX_CHARS } from "../../../contracts/core/limits.ts";
 import { MemoryFleet, sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { EXIT } from "../../errors.ts";
@@ -74,4 +75,34 @@ Deno.test("apply overwrites labels if the manifest has no version fields, and ke
 Deno.test("apply creates an exported resource in another fleet", async () => {
   const { text } = await exportTill();
   assertEquals((await apply(await MemoryFleet.open(), text)).out, "device/till created\n");
+});
+
+Deno.test("apply guards the largest labels that a resource can have", async () => {
+  const key = (index: number) => `${String(index).padEnd(RESOURCE_NAME_MAX_CHARS, "p")}/${"n".repeat(63)}`;
+  // Every device also has the label with its ID.
+  const labels = Array.from({ length: LABELS_MAX - 1 }, (_, index) => [key(index), "v".repeat(LABEL_VALUE_MAX_CHARS)]);
+  const fleet = await MemoryFleet.open();
+  await fleet.device("till", ["edge"], sampleDeviceStatus(), Object.fromEntries(labels));
+  const { out: text } = await runLine(fleet, "get device till -o yaml");
+  const { err, out } = await apply(fleet, text);
+  assertEquals([out, err], ["device/till unchanged\n", ""]);
+  await runLine(fleet, `label device till ${key(0)}-`);
+  assertEquals((await apply(fleet, text)).code, EXIT.conflict);
+});
+
+Deno.test("apply ignores a record of labels that kubectl or an earlier fleetctl has stored", async () => {
+  const { fleet, stored, text } = await exportTill();
+  const [, record = ""] = /exported-labels: (.*)/.exec(text) ?? [];
+  const till = await stored();
+  assert(till !== null && record !== "");
+  const annotations = { "fleet.nationtech.io/exported-labels": record };
+  await fleet.store.replace(
+    "Device",
+    { name: "till", labels: { site: "paris" }, annotations, spec: till.spec },
+    till.metadata.resourceVersion,
+  );
+  for (const [output, from, to] of [["json", "paris", "rome"], ["yaml", "rome", "oslo"]] as const) {
+    const { out } = await runLine(fleet, `get device till -o ${output}`);
+    assertEquals((await apply(fleet, out.replace(from, to))).out, "device/till configured\n");
+  }
 });
