@@ -24,10 +24,11 @@ export function milestonesOf({ deployments, releases, runs, schedules }: FleetVi
       conditions,
     ];
   });
+  const ofValues = Array.from(deployments.values(), ({ status }) => status?.valueChange);
   const ofRuns = Array.from(
     runs.values(),
     ({ metadata, status }) => [metadata.uid, status?.phase, status?.completedAt],
   );
   const ofSchedules = Array.from(schedules.values(), ({ metadata }) => [metadata.uid, metadata.resourceVersion]);
-  return JSON.stringify([ofRollouts, ofRuns, ofSchedules]);
+  return JSON.stringify([ofRollouts, ofValues, ofRuns, ofSchedules]);
 }

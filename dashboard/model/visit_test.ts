@@ -78,6 +78,18 @@ Deno.test("the history is read again at once after an edit, but not for a rollou
   assertEquals(reads, { taskHistory: 4 });
 });
 
+Deno.test("the history is read again at once when an edited secret begins to roll out", async () => {
+  const { live, poll, reads, web } = await openDashboard();
+  await poll(4, (visit) => visit.endedRuns());
+  const valueChange = { type: "secret", name: "db" } as const;
+  live.view.deployments.set("web", {
+    ...web,
+    status: { targets: 1, ready: 0, pending: 0, failed: 1, ...web.status, valueChange },
+  });
+  await poll(1, (visit) => visit.endedRuns());
+  assertEquals(reads, { taskHistory: 4 });
+});
+
 Deno.test("a list's reused heartbeats do not make a device look silent", async () => {
   const { clock, fleet, reads, till, visit } = await openDashboard();
   const livenessOf = async (device: typeof till) => (await visit().deviceRows([device]))[0]?.status?.liveness;
