@@ -36,20 +36,22 @@ export const DASHBOARD_READ_REST_FACTOR = 8;
 /** The cached result of a read is dropped once no page has asked for it for this long, in ms. */
 export const DASHBOARD_READ_KEPT_MS = 60_000;
 
-/** The longest reuse of a read whose basis has not changed, in ms. */
-export const DASHBOARD_READ_UNCHANGED_MS = 50_000;
-/** How long a read is still repeated after its basis has changed, in ms. A record may be written after its resource. */
-export const DASHBOARD_READ_SETTLE_MS = 5_000;
-
 /** For how long a read without a problem is reused, counted from its start. */
 export interface Reuse {
   /** It is reused for this long in any case. */
   readonly minMs?: number;
-  /**
-   * A text that changes when the result is likely to change. While the text stays the same, the read is reused for up
-   * to {@link DASHBOARD_READ_UNCHANGED_MS}.
-   */
-  readonly basis?: string;
+  /** It is reused for longer while this stays the same. */
+  readonly basis?: Basis;
+}
+
+/** What a read's result mostly depends on. */
+export interface Basis {
+  /** Changes when the result is likely to change. */
+  readonly text: string;
+  /** For how long after such a change the read is still repeated. */
+  readonly settleMs: number;
+  /** The longest reuse while the text stays the same. */
+  readonly maxMs: number;
 }
 
 export interface Read<T> {
@@ -62,21 +64,26 @@ export interface Read<T> {
 }
 
 interface Entry {
-  result?: { readonly value: unknown; readonly atMs: number; readonly reuseMs: number };
+  result?: {
+    readonly value: unknown;
+    readonly atMs: number;
+    readonly reuseMs: number;
+    readonly basis: Basis | undefined;
+  };
   problem?: string | undefined;
   /** When the value may be read again, on the monotonic clock. Infinite while a read is running. */
   dueAtMs: number;
   usedAtMs: number;
   /** The latest {@link Reuse.basis}, and when it was first given. */
-  basis?: { readonly text: string; readonly sinceMs: number };
+  basis?: Basis & { readonly sinceMs: number };
   /** Resolves when the running read ends, or when pages should stop waiting for it. */
   boundedWait?: Promise<void>;
 }
 
-/** Whether an entry's result was read well after the last change of its basis, and is recent enough. */
+/** Whether an entry's result was read after its basis had settled, and is recent enough. */
 function isUnchanged({ basis, problem, result, usedAtMs }: Entry): boolean {
   return basis !== undefined && result !== undefined && problem === undefined &&
-    result.atMs - basis.sinceMs >= DASHBOARD_READ_SETTLE_MS && usedAtMs - result.atMs < DASHBOARD_READ_UNCHANGED_MS;
+    result.basis === basis && result.atMs - basis.sinceMs >= basis.settleMs && usedAtMs - result.atMs < basis.maxMs;
 }
 
 export class ReadCache {
@@ -95,7 +102,7 @@ export class ReadCache {
     const entry = this.#entries.get(key) ?? { dueAtMs: -Infinity, usedAtMs: 0 };
     this.#entries.set(key, entry);
     entry.usedAtMs = this.#clock.monotonicMs();
-    if (basis !== undefined && basis !== entry.basis?.text) entry.basis = { text: basis, sinceMs: entry.usedAtMs };
+    if (basis !== undefined && basis.text !== entry.basis?.text) entry.basis = { ...basis, sinceMs: entry.usedAtMs };
     if (entry.usedAtMs >= entry.dueAtMs && !isUnchanged(entry)) {
       const ended = new AbortController();
       entry.boundedWait = pause(this.#clock, DASHBOARD_READ_WAIT_MS, ended.signal);
@@ -121,13 +128,14 @@ export class ReadCache {
 
   async #refresh(entry: Entry, load: () => Promise<unknown>, reuseMs: number): Promise<void> {
     const atMs = this.#clock.monotonicMs();
+    const { basis } = entry;
     let restMs = DASHBOARD_READ_FRESH_MS;
     entry.dueAtMs = Infinity;
     try {
       const value = await load();
       entry.problem = (value as { problem?: string } | null | undefined)?.problem;
-      const longestMs = Math.max(reuseMs, entry.basis === undefined ? 0 : DASHBOARD_READ_UNCHANGED_MS);
-      entry.result = { value, atMs, reuseMs: entry.problem === undefined ? longestMs : 0 };
+      const longestMs = Math.max(reuseMs, basis?.maxMs ?? 0);
+      entry.result = { value, atMs, basis, reuseMs: entry.problem === undefined ? longestMs : 0 };
       restMs = Math.max(restMs, (this.#clock.monotonicMs() - atMs) * DASHBOARD_READ_REST_FACTOR);
     } catch (error) {
       entry.problem = errorText(error);

@@ -4,8 +4,6 @@ import {
   DASHBOARD_READ_FRESH_MS,
   DASHBOARD_READ_KEPT_MS,
   DASHBOARD_READ_REST_FACTOR,
-  DASHBOARD_READ_SETTLE_MS,
-  DASHBOARD_READ_UNCHANGED_MS,
   DASHBOARD_READ_WAIT_MS,
   ReadCache,
 } from "./live_fleet.ts";
@@ -67,18 +65,20 @@ Deno.test("a read is repeated for a moment after its basis has changed, and othe
   const clock = new FakeClock();
   const cache = new ReadCache(clock);
   let reads = 0;
+  const [settleMs, maxMs] = [5_000, 50_000];
   const steps = [
     [0, "a", 1],
-    [DASHBOARD_READ_SETTLE_MS, "a", 2],
-    [DASHBOARD_READ_UNCHANGED_MS - 1, "a", 2],
+    [settleMs, "a", 2],
+    [maxMs - 1, "a", 2],
     [1, "a", 3],
     [DASHBOARD_READ_FRESH_MS, "b", 4],
     [DASHBOARD_READ_FRESH_MS, "b", 5],
-    [DASHBOARD_READ_SETTLE_MS, "b", 6],
-    [DASHBOARD_READ_SETTLE_MS, "b", 6],
+    [settleMs, "b", 6],
+    [settleMs, "b", 6],
   ] as const;
-  for (const [ms, basis, value] of steps) {
+  for (const [ms, text, value] of steps) {
     await clock.advance(ms);
+    const basis = { text, settleMs, maxMs };
     assertEquals(await cache.get("key", async () => ++reads, { basis }), { value, ageMs: 0, problem: undefined });
   }
 });

@@ -49,7 +49,11 @@ const CHECKS_REUSE = { minMs: 50_000 };
 /** For the operator's alarms. A reuse of half their lifetime misses none. */
 const ALARMS_REUSE = { minMs: ALARM_VALID_MS / 2 };
 /** For the heartbeats in a list of devices. A device normally sends one every 30 seconds. */
-const SEEN_REUSE = { minMs: 15_000 };
+const SEEN_REUSE = { minMs: 30_000 };
+/** For the history. A record may be written a moment after the change of its resource. */
+const HISTORY_BASIS = { settleMs: 5_000, maxMs: 50_000 };
+/** For a deployment's reports. Its status follows their results, but not details such as a download's progress. */
+const TARGETS_BASIS = { settleMs: 0, maxMs: 10_000 };
 /** For the findings about images, which take every report of every device. They may be ten minutes old. */
 export const IMAGES_REUSE = { minMs: 540_000 };
 /** How long the causes of devices' trouble are reused, in ms for each device. In a large fleet, some always changes. */
@@ -112,7 +116,7 @@ export class Visit {
 
   /** Reads data that changes only when a release, deployment, run or schedule reaches a milestone. */
   readAtMilestones<T extends object>(key: string, load: (fleet: FleetAccess) => Promise<T>): Promise<T | undefined> {
-    return this.read(key, load, { basis: milestonesOf(this.live.view) });
+    return this.read(key, load, { basis: { ...HISTORY_BASIS, text: milestonesOf(this.live.view) } });
   }
 
   async readHistory<T>(
@@ -203,11 +207,12 @@ export class Visit {
   async loadTargets({ metadata }: FleetDeployment): Promise<DeploymentListing | undefined> {
     if (!this.live.isLoaded) return undefined;
     const { uid } = resourceIdentity(metadata);
+    const basis = { ...TARGETS_BASIS, text: `${metadata.resourceVersion} ${this.live.deviceChanges}` };
     return await this.read(uid, async (fleet) => {
       const listing = await fleet.deployments({ deploymentId: uid });
       await readDeploymentTally(this.live.view, { nowMs: fleet.nowMs, deployments: async () => listing }, uid);
       return listing;
-    });
+    }, { basis });
   }
 
   /**
@@ -247,7 +252,7 @@ export class Visit {
     if (!reads.has("control plane")) view.controlPlane = {};
     const causesReuse = {
       minMs: Math.min(CHECKS_REUSE.minMs, CAUSES_REUSE_PER_DEVICE_MS * view.devices.size),
-      basis: `${milestonesOf(view)} ${this.live.deviceChanges}`,
+      basis: { ...HISTORY_BASIS, text: `${milestonesOf(view)} ${this.live.deviceChanges}` },
     };
     const [usage, ...checks] = await Promise.all([
       this.read("buckets", (fleet) => fleet.bucketUsage(), CHECKS_REUSE),

@@ -53,17 +53,25 @@ async function openDashboard() {
   return { clock, fleet, live, poll, reads, till, visit, web };
 }
 
-Deno.test("in a minute, an open page of a small fleet repeats only a deployment's reports at each refresh", async () => {
+Deno.test("an open page of a small, quiet fleet repeats each read only a few times a minute", async () => {
   const { poll, reads, web } = await openDashboard();
   await poll(20, (visit) => Promise.all([visit.report(), visit.endedRuns(), visit.loadTargets(web)]));
   assertEquals(reads, {
     bucketUsage: 2,
     controlPlane: 5,
-    deployments: 20,
+    deployments: 5,
     heartbeatTimes: 2,
     imageGroups: 1,
     taskHistory: 4,
   });
+});
+
+Deno.test("a deployment's reports are read again at once when its status changes", async () => {
+  const { poll, reads, web } = await openDashboard();
+  await poll(2, (visit) => visit.loadTargets(web));
+  assertEquals(reads, { deployments: 1 });
+  await poll(1, (visit) => visit.loadTargets({ ...web, metadata: { ...web.metadata, resourceVersion: "999" } }));
+  assertEquals(reads, { deployments: 2 });
 });
 
 Deno.test("the history is read again at once after an edit, but not for a rollout's progress", async () => {
