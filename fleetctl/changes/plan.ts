@@ -90,8 +90,7 @@ export function whyOutdated(
   }
   const undone = undoneLabelChanges(input.exportedLabels ?? labels, labels, input.labels ?? labels);
   if (undone.length === 0) return undefined;
-  return `its labels have changed since the document was exported (${someNames(undone)}); ` +
-    "make the same change in the document, or export it again";
+  return `its labels have changed since the document was exported (${someNames(undone)})`;
 }
 
 /**

@@ -31,8 +31,7 @@ Deno.test("apply refuses a manifest that would undo a change to a label since it
       assertEquals([code, await stored()], [EXIT.conflict, colleagues]);
       assertEquals(
         err.split("\n")[0],
-        `fleetctl: Cannot apply device/till: its labels have changed since the document was exported (${change}); ` +
-          "make the same change in the document, or export it again",
+        `fleetctl: Cannot apply device/till: its labels have changed since the document was exported (${change})`,
       );
     }
     assertEquals((await apply(fleet, regroup(text).replace("site: lab", mend))).out, "device/till configured\n");
@@ -46,6 +45,13 @@ Deno.test("apply guards the labels of other kinds too, also if the export had no
   const { out } = await runLine(fleet, "get deployment web -o yaml");
   await runLine(fleet, "label deployment web team=shop");
   assertStringIncludes((await apply(fleet, out)).err, "(team: (none) -> shop)");
+});
+
+Deno.test("apply guards the labels of an export in JSON too", async () => {
+  const { fleet } = await exportTill();
+  const { out } = await runLine(fleet, "get device till -o json");
+  await runLine(fleet, "label device till rack=7");
+  assertStringIncludes((await apply(fleet, out)).err, "(rack: (none) -> 7)");
 });
 
 Deno.test("apply takes the user's own edit of a label after a new status, twice, and stores no annotation", async () => {

@@ -202,8 +202,8 @@ async function printForScripts(listing: Listing, query: GetQuery, { terminal }: 
   const { kind, names, output } = query;
   // Scripts rely on the shape of a list's items, so an unreadable resource is printed only if it was asked for by name.
   const named = names.length === 0 ? [] : unreadable.map(storedDocument);
-  if (output === "yaml") return await terminal.out(yamlStream([...readable.map(withExportedLabels), ...named]));
-  const resources = [...readable, ...named];
+  const resources = [...readable.map(withExportedLabels), ...named];
+  if (output === "yaml") return await terminal.out(yamlStream(resources));
   const printJson = jsonPrinter(output);
   if (printJson === undefined) {
     return await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
