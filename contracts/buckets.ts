@@ -65,6 +65,8 @@ export const BUCKETS = {
   settings: "device-settings",
   /** The source packages that each device has installed. */
   devicePackages: "device-packages",
+  /** Who may use a team's dashboard and its API; no device may read or write them. */
+  accessRules: "access-rules",
 } as const;
 /** A bucket's name. */
 export type BucketName = (typeof BUCKETS)[keyof typeof BUCKETS];
@@ -106,6 +108,10 @@ const SETTINGS_MAX_BYTES = 32 * 1_024;
  * a desktop about 25 KB.
  */
 const PACKAGES_DEVICE_BYTES = 32 * 1_024;
+/** Maximum size of an access rule, in bytes. */
+const ACCESS_RULE_MAX_BYTES = 16 * 1_024;
+/** Room for a rule for every second device, in bytes, as when each shop's manager has one. */
+const ACCESS_RULES_DEVICE_BYTES = 256;
 
 function spec(
   name: BucketName,
@@ -161,6 +167,7 @@ export const BUCKET_SPECS: readonly BucketSpec[] = [
   markConfidential(spec(BUCKETS.logins, "file", LOGIN_RECORD_MAX_BYTES, LOGINS_DEVICE_BYTES)),
   { ...spec(BUCKETS.settings, "file", SETTINGS_MAX_BYTES, 0), optional: true },
   { ...spec(BUCKETS.devicePackages, "file", PACKAGE_LIST_MAX_BYTES, PACKAGES_DEVICE_BYTES), optional: true },
+  { ...spec(BUCKETS.accessRules, "file", ACCESS_RULE_MAX_BYTES, ACCESS_RULES_DEVICE_BYTES), optional: true },
 ];
 
 /**

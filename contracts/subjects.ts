@@ -122,6 +122,16 @@ export function restartSubject(deviceId: string): string {
 }
 
 /**
+ * Subject on which a device takes requests for its use of CPU and memory. It lies below the device's
+ * {@link deliveryPrefix}, so it needs no permission or import of its own.
+ *
+ * @param deviceId A validated device id
+ */
+export function usageSubject(deviceId: string): string {
+  return `${deliveryPrefix(deviceId)}.usage`;
+}
+
+/**
  * Subject on which a device takes requests for a support stream, which carries a command or a forwarded connection.
  *
  * @param deviceId A validated device id

@@ -11,6 +11,7 @@ import { RESOURCE_KINDS } from "../contracts/resources/resource.ts";
 import { KINDS } from "../fleet/kinds/registry.ts";
 import { printable } from "../lib/printable.ts";
 import { collect, parseTimeout } from "./arguments.ts";
+import { addAccess } from "./commands/access.ts";
 import { addApply } from "./commands/resources/apply.ts";
 import { addArtifact } from "./commands/rollouts/artifact.ts";
 import { addCompletion } from "./commands/program/completion.ts";
@@ -24,6 +25,7 @@ import { addExec } from "./commands/devices/exec.ts";
 import { addExplain } from "./commands/program/explain.ts";
 import { addExport, addImport } from "./commands/resources/export_import.ts";
 import { addGet, addKindLists } from "./commands/resources/get.ts";
+import { addHistory } from "./commands/history.ts";
 import { addImage } from "./commands/rollouts/image.ts";
 import { addLabel } from "./commands/resources/label.ts";
 import { addLogs } from "./commands/devices/logs.ts";
@@ -36,6 +38,7 @@ import { addSecret } from "./commands/rollouts/secret.ts";
 import { addStatus } from "./commands/status.ts";
 import { addTask } from "./commands/tasks/task.ts";
 import { addToken } from "./commands/devices/token.ts";
+import { addTop } from "./commands/devices/top.ts";
 import { addVersion } from "./commands/program/version.ts";
 import { addVolume } from "./commands/devices/volume.ts";
 import { addWait } from "./commands/resources/wait.ts";
@@ -57,13 +60,15 @@ const COMMANDS = {
     addGet,
     addDescribe,
     addLogs,
+    addTop,
+    addHistory,
     addWatch,
     addWait,
   ],
   "Change resources:": [addApply, addLabel, addRestart, addDelete],
   "Reach into a device:": [addExec, addPortForward, addVolume],
   "Work with one kind:": [addDevice, addRelease, addDeployment, addSecret, addTask, addSchedule],
-  "Set up and maintain:": [addArtifact, addImage, addNats, addToken, addExport, addImport],
+  "Set up and maintain:": [addArtifact, addImage, addNats, addToken, addAccess, addExport, addImport],
   "Other commands:": [addDemo, addExplain, addCompletion, addVersion],
 };
 

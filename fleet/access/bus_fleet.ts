@@ -27,6 +27,7 @@ import { REVOCATIONS } from "../logins/records.ts";
 import { revokedSince } from "../logins/revocations.ts";
 import { isSameStore, type OnMalformed, type ResourceStore, type StoreId } from "../ports/resource_store.ts";
 import { pastTicksIn } from "../schedules/past_ticks.ts";
+import { AccessRuleStore } from "../access_rules/rule_store.ts";
 import { SecretStore } from "../secrets/secret_store.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
 import { brokerClock } from "./broker_clock.ts";
@@ -136,6 +137,7 @@ export function busFleet(
   return {
     store,
     secrets: new SecretStore(bus, space),
+    accessRules: new AccessRuleStore(bus),
     activateStore: () => activateStore(bus, store.id),
     loginInClear: bus.loginInClear,
     nowMs: brokerNowMs,

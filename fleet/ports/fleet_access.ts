@@ -34,6 +34,7 @@ import type { ControlPlane } from "./alarms.ts";
 import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { HeartbeatTime } from "../liveness/liveness.ts";
 import type { ResourceStore, StagedKind, StagedResource, StoreId } from "./resource_store.ts";
+import type { AccessRuleStore } from "../access_rules/rule_store.ts";
 import type { SecretStore } from "../secrets/secret_store.ts";
 
 /** A document in a NATS bucket. `receivedAtMs` is on the broker's clock. */
@@ -211,6 +212,8 @@ export interface FleetAccess {
   readonly store: ResourceStore;
   /** The fleet's secrets, for administrators only. Unlike the other reads, its methods throw. */
   readonly secrets: SecretStore;
+  /** Who may use a team's dashboard and its API. Its methods throw too. */
+  readonly accessRules: AccessRuleStore;
   /**
    * Where the control plane kept the fleet's resources when this connection was opened. Undefined if that is not
    * recorded.

@@ -19,6 +19,7 @@ import {
   logsSubject,
   restartSubject,
   type SubjectPermissions,
+  usageSubject,
   USER_INFO_SUBJECT,
 } from "../../contracts/subjects.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
@@ -36,8 +37,9 @@ const NO_RESPONDERS = 503;
  */
 export function helpDeskPermissions(): SubjectPermissions {
   const records = keySubject(BUCKETS.taskHistory, restartFilter({ deviceId: "*" }));
+  const requests = [logsSubject("*"), usageSubject("*"), restartSubject("*")];
   return {
-    publish: { allow: [USER_INFO_SUBJECT, ANSWERS_PROBE_SUBJECT, logsSubject("*"), restartSubject("*"), records] },
+    publish: { allow: [USER_INFO_SUBJECT, ANSWERS_PROBE_SUBJECT, ...requests, records] },
     subscribe: { allow: [`${HELP_DESK_INBOX_PREFIX}.>`, ...TOKENS.map((token) => `${answerPrefix("*")}.${token}`)] },
   };
 }
