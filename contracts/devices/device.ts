@@ -139,6 +139,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   hostLogs: optional(flag),
   restart: optional(flag),
   recreate: optional(flag),
+  usage: optional(flag),
   support: optional(supportPermissions),
   hold: optional(deviceHold),
   serverMove: optional(integer(0)),
@@ -205,6 +206,8 @@ export type DeviceInfo = {
   readonly restart?: boolean;
   /** Whether a restart request can also recreate the containers; absent for older agents. */
   readonly recreate?: boolean;
+  /** Whether the agent answers requests for its use of CPU and memory; absent for older agents, which do not. */
+  readonly usage?: boolean;
   /** The remote access that root has allowed; absent for older agents. */
   readonly support?: {
     /** Whether administrators may run commands in containers, and export and import volumes. */
