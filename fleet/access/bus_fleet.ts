@@ -35,6 +35,7 @@ import { type ControlPlaneSources, readAlarm, readControlPlane, restoreHoldReade
 import { activateStore, openStore, readActiveStore } from "./open_store.ts";
 import { DEPLOYMENT_ROLLOUT_PREFIX, VALUES_ROLLOUT_PREFIX } from "../../contracts/deployments/deployment_rollout.ts";
 import { rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
+import { storeAction } from "../history/actions.ts";
 import { storedChange } from "../history/changes.ts";
 import { storeDeviceChanges } from "../history/device_events.ts";
 import {
@@ -202,6 +203,7 @@ export function busFleet(
     },
     recordDeviceChanges: async (stamp, changes) =>
       await storeDeviceChanges(await bus.bucket(BUCKETS.taskHistory), stamp, changes),
+    recordAction: (author, action) => storeAction(bus, author, action, brokerNowMs()),
     deviceHistory: (deviceId) => orUnavailable(readDeviceHistory(listings, deviceId), { found: [], unreadable: [] }),
     restarts: (scope) => orUnavailable(readRestarts(listings, scope), { found: [], unreadable: [] }),
     ticks: (name) =>

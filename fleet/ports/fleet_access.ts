@@ -14,7 +14,9 @@ import type {
   DesiredEntry,
   FleetDeploymentSpec,
 } from "../../contracts/deployments/fleet_deployment.ts";
+import type { ActionKind } from "../../contracts/history/actions.ts";
 import type {
+  ChangeAuthor,
   ChangeRecord,
   DeploymentChangeRecord,
   ReleaseChangeRecord,
@@ -158,6 +160,16 @@ export interface DeviceChange {
 /** Who did something to devices, and when. */
 export type DeviceHistoryStamp = Pick<DeviceRecord, "at" | "author">;
 export type DeviceHistoryEntry = DeviceHistoryStamp & DeviceEvent;
+
+/** What a person has done to a named thing. Viewers can read it, so it has no value, no token and no digest of one. */
+export interface Action {
+  readonly kind: ActionKind;
+  readonly name: string;
+  /** One word in PascalCase, such as `Created` or `Revoked`. */
+  readonly action: string;
+  /** The particulars for people. */
+  readonly detail?: string | undefined;
+}
 
 /** What a device last published about itself. */
 export interface DeviceReport {
@@ -312,6 +324,8 @@ export interface FleetAccess {
   recordChange(kind: StagedKind, record: ChangeRecord<StagedResource["spec"]>): Promise<void>;
   /** Records changes of devices in the history. It throws on failure. */
   recordDeviceChanges(stamp: DeviceHistoryStamp, changes: readonly DeviceChange[]): Promise<void>;
+  /** Records an action in the history, with the present time. It throws on failure. */
+  recordAction(author: ChangeAuthor, action: Action): Promise<void>;
   /** What people have done to a device, newest first, apart from {@link restarts}. */
   deviceHistory(deviceId: string): Promise<History<DeviceHistoryEntry>>;
   /** The restarts that people have asked for, newest first. */

@@ -10,6 +10,7 @@
 import { randomInt } from "node:crypto";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
+import { READ_FILTER } from "../../contracts/history/reads.ts";
 import { restartFilter } from "../../contracts/history/restart.ts";
 import {
   answerPrefix,
@@ -36,10 +37,10 @@ const NO_RESPONDERS = 503;
  * that it had written to the JetStream API, and so create a stream that captures the devices' answers.
  */
 export function helpDeskPermissions(): SubjectPermissions {
-  const records = keySubject(BUCKETS.taskHistory, restartFilter({ deviceId: "*" }));
+  const records = [restartFilter({ deviceId: "*" }), READ_FILTER].map((keys) => keySubject(BUCKETS.taskHistory, keys));
   const requests = [logsSubject("*"), usageSubject("*"), restartSubject("*")];
   return {
-    publish: { allow: [USER_INFO_SUBJECT, ANSWERS_PROBE_SUBJECT, ...requests, records] },
+    publish: { allow: [USER_INFO_SUBJECT, ANSWERS_PROBE_SUBJECT, ...requests, ...records] },
     subscribe: { allow: [`${HELP_DESK_INBOX_PREFIX}.>`, ...TOKENS.map((token) => `${answerPrefix("*")}.${token}`)] },
   };
 }

@@ -72,10 +72,11 @@ export function addLogs(root: Command, runner: CommandRunner): void {
   logs.action((name: string, target: RestartTarget | undefined, options: LogsOptions) => {
     const problem = logsOptionsProblem(options, target !== undefined);
     if (problem !== undefined) logs.error(problem);
-    return runner.runOnServer(async (core, { timeoutMs }) => {
+    return runner.runOnServer(async (core, settings) => {
       const { container, device } = await findLogSource(name, target, core, runner);
       const { signal, terminal } = runner.world;
-      await showLogs({ link: core, device, container, timeoutMs, signal }, options, {
+      const author = runner.author(settings);
+      await showLogs({ link: core, device, container, author, timeoutMs: settings.timeoutMs, signal }, options, {
         out: (text) => terminal.out(text),
         note: (line) => note(terminal, line),
       });
