@@ -49,7 +49,7 @@ interface MoveFollowerOptions extends MovePorts {
 export class MoveFollower {
   readonly #options: MoveFollowerOptions;
   #bucket: KvBucket | undefined;
-  #failed: { readonly generation: number; readonly trials: number; readsLeft: number } | undefined;
+  #failed: { readonly generation: number; readonly tries: number; readsLeft: number } | undefined;
 
   constructor(options: MoveFollowerOptions) {
     this.#options = options;
@@ -89,9 +89,9 @@ export class MoveFollower {
       await book.save(adopted);
     } catch (error) {
       if (!isFleetError(error)) throw error;
-      const trials = (failed?.trials ?? 0) + 1;
-      this.#failed = { generation, trials, readsLeft: Math.min(trials, READS_PER_RETRY_MAX) };
-      if (trials === 1) {
+      const tries = (failed?.tries ?? 0) + 1;
+      this.#failed = { generation, tries, readsLeft: Math.min(tries, READS_PER_RETRY_MAX) };
+      if (tries === 1) {
         log.warn("keeping the present server addresses", { servers, withdraw, error: errorText(error) });
       }
       return onProblem(errorText(error));

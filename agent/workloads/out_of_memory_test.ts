@@ -13,7 +13,7 @@ storyTest("a container that is killed at its memory limit is reported so, until 
   assertEquals(view(world)?.error, undefined);
 }, limited("1"));
 
-storyTest("a change whose container is killed in its trial names the memory limit", async (world) => {
+storyTest("a change whose container is killed in its startup check names the memory limit", async (world) => {
   desire(world, limited("2"));
   await world.clock.advance(1_000);
   world.engine.alter(idOf(world, "api_next"), { outOfMemory: "likely" });

@@ -244,7 +244,7 @@ async function tryOut(
   undone: AbortSignal,
   options: ChangeOptions,
 ): Promise<boolean> {
-  const { hasTrial, incoming, outgoing } = change;
+  const { hasStartupCheck, incoming, outgoing } = change;
   for (const { container, key } of outgoing.filter(isRemoved)) {
     if (undone.aborted) return false;
     await runForSlot(key, () => removeStopped(container, options));
@@ -258,7 +258,7 @@ async function tryOut(
     const create = () => createContainer(slot, successorName(slot.owner), options);
     created.set(slot, await runForSlot(slot.key, create));
   }
-  if (!hasTrial || incoming.length === 0) return true;
+  if (!hasStartupCheck || incoming.length === 0) return true;
   return await areProven(change, created, undone, options);
 }
 

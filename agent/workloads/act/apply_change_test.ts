@@ -115,7 +115,7 @@ replaceTest("a container that Podman restarts right after it starts is rolled ba
   assertRestored(world, old);
 });
 
-replaceTest("a container that has stopped by the end of its trial is rolled back", async (world) => {
+replaceTest("a container that has stopped by the end of its startup check is rolled back", async (world) => {
   const [old] = world.engine.all;
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");

@@ -163,8 +163,8 @@ async function applyChanges(plan: PassPlan, touched: ReadonlySet<string>, option
   const { changes, onApplied } = options;
   let outcome: PlanOutcome = "unchanged";
   for (const change of plan.pendingChanges) {
-    // Call `isDue` here instead of filtering the list up front. The previous change might have begun a trial that
-    // reserves a port which this change needs.
+    // Call `isDue` here instead of filtering the list up front. The previous change might have begun a startup check
+    // that reserves a port which this change needs.
     if (!changes.isDue(change)) continue;
     if (isStale(plan, options)) return "stale";
     // `applyUpkeep` has altered this deployment's containers since the change was planned. The change is skipped, so

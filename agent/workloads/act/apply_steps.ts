@@ -28,7 +28,7 @@ import type { SuspendedWork } from "./suspended_work.ts";
 
 /** Delay before checking containers after a change, in ms: most broken ones exit by then. */
 export const WORKLOAD_SETTLE_MS = 5_000;
-/** Interval between checks of containers that are on trial, or that keep others waiting, in ms. */
+/** Interval between looks at containers that are in their startup check, or that keep others waiting, in ms. */
 export const CONTAINER_LOOK_MS = 1_000;
 
 /**

@@ -13,7 +13,7 @@ import { commitSwitch } from "../plan/deployment_record.ts";
 import { type Leaving, needsWhatLeaves } from "../plan/leaving_deployments.ts";
 import { type ChangePlan, wantsFreedPort } from "../plan/plan_change.ts";
 import { isRemoved } from "../plan/plan_containers.ts";
-import type { PassPlan, Trial } from "../plan/plan_pass.ts";
+import type { PassPlan, StartupCheck } from "../plan/plan_pass.ts";
 import type { RecordsPlan } from "../plan/plan_records.ts";
 import { withSuccessorRun } from "../plan/plan_reruns.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
@@ -49,15 +49,15 @@ interface DeploymentChangesOptions {
    */
   readonly save: () => Promise<boolean>;
   /**
-   * Called when the trial of new containers continues in the background. `ended` resolves with the trial's result, or
+   * Called when the startup check of new containers continues in the background. `ended` resolves with its result, or
    * rejects on a bug.
    */
   readonly onEnd: (ended: Promise<Applied>) => void;
 }
 
-interface RunningTrial extends Trial {
+interface RunningStartupCheck extends StartupCheck {
   readonly ended: Promise<unknown>;
-  /** Cancels the trial, which restores the old workload. */
+  /** Cancels the startup check, which restores the old workload. */
   readonly cancel: () => void;
 }
 
@@ -66,7 +66,7 @@ export class DeploymentChanges {
   readonly attempts: SlotAttempts;
   readonly #options: DeploymentChangesOptions;
   #records = new Map<string, DeploymentRecord>();
-  readonly #trials = new Map<string, RunningTrial>();
+  readonly #startupChecks = new Map<string, RunningStartupCheck>();
   /** The removed deployments that still have containers, keyed by deployment ID. */
   #leaving = new Map<string, Leaving & { readonly isStopping: boolean }>();
 
@@ -93,9 +93,9 @@ export class DeploymentChanges {
     return this.#records;
   }
 
-  /** The trials that are running in the background, keyed by deployment ID. */
-  get trials(): ReadonlyMap<string, RunningTrial> {
-    return this.#trials;
+  /** The startup checks that are running in the background, keyed by deployment ID. */
+  get startupChecks(): ReadonlyMap<string, RunningStartupCheck> {
+    return this.#startupChecks;
   }
 
   /** When to next check a recent update for crashes, or retry a failed update. Infinity if neither is pending. */
@@ -108,14 +108,14 @@ export class DeploymentChanges {
   }
 
   /**
-   * Replaces the deployments' records with the planned ones, and cancels the trials of workloads that are no longer
-   * desired.
+   * Replaces the deployments' records with the planned ones, and cancels the startup checks of workloads that are no
+   * longer desired.
    */
   follow(plan: PassPlan, { records, rollbacks }: RecordsPlan): void {
     const { clock, log } = this.#options;
-    const { cancelledTrials, changes, desired } = plan;
+    const { cancelledStartupChecks, changes, desired } = plan;
     this.#followRemovals(plan);
-    for (const id of cancelledTrials) this.#trials.get(id)?.cancel();
+    for (const id of cancelledStartupChecks) this.#startupChecks.get(id)?.cancel();
     this.#records = new Map(records);
     for (const { name, takenBack } of rollbacks) {
       log.warn("rolling a workload back", { deployment: name, error: takenBack?.error });
@@ -129,7 +129,7 @@ export class DeploymentChanges {
     const owners = slots.map(({ owner }) => owner).filter((owner) => isRemoved(desired, owner));
     this.#leaving = new Map(owners.map(({ deployment: name, deploymentId: id }) => {
       const containers = this.#records.get(id)?.current?.containers ?? this.#leaving.get(id)?.containers;
-      return [id, { name, containers, isStopping: stopping.has(id) || this.#trials.has(id) }];
+      return [id, { name, containers, isStopping: stopping.has(id) || this.#startupChecks.has(id) }];
     }));
   }
 
@@ -154,18 +154,20 @@ export class DeploymentChanges {
 
   /**
    * Whether a container must wait for another deployment. One that is being removed keeps its names, ports and volumes
-   * until it has stopped. A port that an update has freed stays reserved until that update's trial ends, because a
-   * rollback would need the port again.
+   * until it has stopped. A port that an update has freed stays reserved until that update's startup check ends,
+   * because a rollback would need the port again.
    */
   awaitsOthers(slot: SlotPlan): boolean {
     if (this.#leaving.values().some((leaving) => leaving.isStopping && needsWhatLeaves(slot, leaving))) return true;
-    return [...this.#trials].some(([id, { change }]) => id !== slot.owner.deploymentId && wantsFreedPort(slot, change));
+    return [...this.#startupChecks].some(([id, { change }]) =>
+      id !== slot.owner.deploymentId && wantsFreedPort(slot, change)
+    );
   }
 
   /**
    * Runs a change, and keeps the deployment's record up to date.
    *
-   * @returns the result, or null if the change continues in the background, with a slow stop or with its trial
+   * @returns the result, or null if the change continues in the background, with a slow stop or with its startup check
    */
   async apply(
     change: ChangePlan,
@@ -175,8 +177,8 @@ export class DeploymentChanges {
     const { deploymentId, workload } = change;
     const cancelling = new AbortController();
     const started = Promise.withResolvers<null>();
-    // Only a failure that caused a rollback can recur in the trial. Any other, such as a failed pull, has been overcome
-    // by the time the new containers start.
+    // Only a failure that caused a rollback can recur in the startup check. Any other, such as a failed pull, has been
+    // overcome by the time the new containers start.
     const failures = new Map(change.slots.map((slot) => {
       const failure = this.attempts.failureOf(slot);
       return [slot.key, failure?.serving === undefined ? null : failure];
@@ -202,7 +204,7 @@ export class DeploymentChanges {
       stopContainers: (targets, isCancelled) => stops.stopInOrder(targets, isCancelled, () => started.resolve(null)),
       onStarted: () => {
         // After a slow stop, the pass that began the change is long over.
-        if (!hasStarted && this.#trials.has(deploymentId)) wake();
+        if (!hasStarted && this.#startupChecks.has(deploymentId)) wake();
         hasStarted = true;
         started.resolve(null);
       },
@@ -213,8 +215,8 @@ export class DeploymentChanges {
     });
     const applied = await Promise.race([applying, started.promise]);
     if (applied !== null) return applied;
-    const ended = applying.finally(() => this.#trials.delete(deploymentId));
-    this.#trials.set(deploymentId, {
+    const ended = applying.finally(() => this.#startupChecks.delete(deploymentId));
+    this.#startupChecks.set(deploymentId, {
       change,
       failures,
       ended: ended.catch(() => {}),

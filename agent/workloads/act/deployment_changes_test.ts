@@ -86,7 +86,7 @@ storyTest("the agent restores all containers if one fails, and starts a fix at o
 
 storyTest("a failed change is reported only once the old workload runs again", async (world) => {
   desire(world, NEW);
-  await world.until("the trial", () => world.running().includes("web-1.ui_next"));
+  await world.until("the startup check", () => world.running().includes("web-1.ui_next"));
   world.engine.before = (_, what) => what === "start web-1.api" ? world.clock.sleep(90_000) : undefined;
   world.engine.exit(world.engine.named("web-1.ui_next")?.id ?? "", 1);
   await until(world, "failed", 120_000);
@@ -135,7 +135,7 @@ async function beginSlowly(world: WorkloadWorld, containers: WorkloadContainer[]
   };
 }
 
-storyTest("a drain leaves a trial that may be migrating data to the next agent", async (world) => {
+storyTest("a drain leaves a startup check that may be migrating data to the next agent", async (world) => {
   const pass = await beginSlowly(world, MIGRATING);
   world.life.end();
   await world.clock.advanceUntil(world.life.ended, 1_000);
@@ -144,7 +144,7 @@ storyTest("a drain leaves a trial that may be migrating data to the next agent",
   assertEquals(runs(world), ["api 5"]);
 });
 
-storyTest("a trial that goes on after a power cut is not undone when NATS comes back", async (world) => {
+storyTest("a startup check that goes on after a power cut is not undone when NATS comes back", async (world) => {
   const pass = await beginSlowly(world, [app("api", "5", 0, SLOW)]);
   const { desiredState } = world;
   // The agent dies in its next call.
@@ -160,14 +160,14 @@ storyTest("a trial that goes on after a power cut is not undone when NATS comes 
   await pass();
 });
 
-storyTest("a further change waits for a trial that may be migrating data", async (world) => {
+storyTest("a further change waits for a startup check that may be migrating data", async (world) => {
   const pass = await beginSlowly(world, MIGRATING);
   desire(world, [app("api", "8", 0, volume(false))]);
   await pass();
   assertEquals(runs(world), ["api 8"]);
 });
 
-storyTest("an undo does not wait for a trial that may be migrating data", async (world) => {
+storyTest("an undo does not wait for a startup check that may be migrating data", async (world) => {
   await beginSlowly(world, MIGRATING);
   desire(world, OLD);
   await until(world, "ready", 1_000);
@@ -176,7 +176,7 @@ storyTest("an undo does not wait for a trial that may be migrating data", async 
 
 for (const isNew of [true, false]) {
   storyTest(
-    `${isNew ? "a new" : "another"} deployment does not take a port that a trial may need back`,
+    `${isNew ? "a new" : "another"} deployment does not take a port that a startup check may need back`,
     async (world) => {
       const side = isNew ? [] : [entryOf(2, [app("side", "8")])];
       const slow = entryOf(1, [app("api", "5", 0, SLOW)], 2);

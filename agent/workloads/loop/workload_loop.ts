@@ -39,7 +39,7 @@ export class WorkloadLoop {
       wake: () => this.wake(),
       lookAgainIn: (delayMs) => this.#lookAgainIn(delayMs),
       save: () => this.#save(),
-      onTrialEnd: (ended) => void this.#afterTrial(ended),
+      onStartupCheckEnd: (ended) => void this.#afterStartupCheck(ended),
     });
   }
 
@@ -78,7 +78,7 @@ export class WorkloadLoop {
     signal.addEventListener("abort", () => this.#noteStop(), { once: true });
     await Promise.all([puller.run(signal), this.#runPasses(signal)]);
     await this.#parts.suspended.finish();
-    await Promise.all([...changes.trials.values()].map(({ ended }) => ended));
+    await Promise.all([...changes.startupChecks.values()].map(({ ended }) => ended));
     this.#keptRestarts = restarts.kept;
     await this.#save();
   }
@@ -132,7 +132,7 @@ export class WorkloadLoop {
     );
   }
 
-  async #afterTrial(ended: Promise<Applied>): Promise<void> {
+  async #afterStartupCheck(ended: Promise<Applied>): Promise<void> {
     try {
       this.#parts.onApplied(await ended);
     } catch (error) {

@@ -100,7 +100,7 @@ export class PlannedDowntimes {
    * Begins the downtime of each new deployment. Also counts a container as started if no start is planned for it,
    * because Podman has started it at boot, it is a finished job, or a change has removed it.
    */
-  follow({ deployments, slots, stopping, trials }: PassPlan): void {
+  follow({ deployments, slots, stopping, startupChecks }: PassPlan): void {
     for (const [id, { isNew, record }] of deployments) {
       if (!isNew) continue;
       this.begin(id, { kind: "containers", names: record.current?.containers.map(({ name }) => name) ?? [] });
@@ -109,8 +109,8 @@ export class PlannedDowntimes {
       awaitsOthers || steps.some(({ kind }) => kind === "start")
     );
     const awaited = new Set([
-      ...unstarted.filter(({ owner }) => !trials.has(owner.deploymentId)),
-      ...trials.values().flatMap(({ change }) => change.incoming),
+      ...unstarted.filter(({ owner }) => !startupChecks.has(owner.deploymentId)),
+      ...startupChecks.values().flatMap(({ change }) => change.incoming),
     ].map(({ key }) => key));
     for (const [deploymentId, { servers }] of this.#downtimes) {
       if (!deployments.has(deploymentId)) this.#downtimes.delete(deploymentId);

@@ -123,7 +123,7 @@ for (
     ["without a restart policy", "api", stack("2", "2", "1", { restartPolicy: "no" })],
   ] as const
 ) {
-  test(`a new container ${who} fails its trial at its first exit`, async (world) => {
+  test(`a new container ${who} fails its startup check at its first exit`, async (world) => {
     desire(world, next);
     await world.clock.advance(1_000);
     world.engine.exit(idOf(world, `${name}_next`), 1);
@@ -220,7 +220,7 @@ for (const seconds of [1, 5, 14]) {
   });
 }
 
-test("a client that never recovers fails its trial, however often the agent resumes that trial", async (world) => {
+test("a client that never recovers fails its startup check, however often that is resumed", async (world) => {
   desire(world, stack("2", "2"));
   await exitFor(world, 1, "api");
   world.engine.before = () => new Promise(() => {});

@@ -103,8 +103,8 @@ export function targetWorkloadOf(record: DeploymentRecord, desired: Workload | u
   if (desired === undefined) return next;
   if (current === undefined) return desired;
   if (sameContainers(current, desired)) return undefined;
-  // The workload on trial (`next`) might be migrating data, and an interruption would start the old program on
-  // half-migrated data. So a newer workload waits for the trial to end.
+  // The workload in its startup check (`next`) might be migrating data, and an interruption would start the old program
+  // on half-migrated data. So a newer workload waits for the startup check to end.
   return next?.rollBack === false && !sameContainers(next, desired) ? next : desired;
 }
 
@@ -167,7 +167,7 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
   // agent, which kept no record, has created containers that match `desired`.
   //
   // If the older agent's containers do not match, their spec is unknown and `current` stays unset. The device then has
-  // nothing to roll back to if their replacements crash after the trial.
+  // nothing to roll back to if their replacements crash after the startup check.
   const isFirst = own.length === 0 ||
     current === undefined && own.every((one) => belongsTo(desired, one) || !seemsInService(one, kept, own));
   if (!isFirst || switching !== undefined) return record;
@@ -232,7 +232,7 @@ export function recordFailedRollback(record: DeploymentRecord, desired: string |
   return isInTheWay ? defined({ ...record, takenBack: undefined, watch: undefined }) : record;
 }
 
-/** Returns the deployment's record with `next` as the current workload. Call it once `next` has passed its trial. */
+/** Returns the deployment's record with `next` as the current workload, once `next` has passed its startup check. */
 export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: number): DeploymentRecord {
   const { current, deploymentId, failedReruns, name, takenBack } = record;
   const done = { deploymentId, name, current: next, switching: { stopped: [] }, ...defined({ failedReruns }) };

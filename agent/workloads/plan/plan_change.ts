@@ -84,7 +84,7 @@ export interface ChangePlan {
    * Whether the agent watches the new containers, and restores the old ones if they fail. False if nothing is worth
    * restoring, because the old containers are finished jobs or have never run.
    */
-  readonly hasTrial: boolean;
+  readonly hasStartupCheck: boolean;
 }
 
 /**
@@ -148,7 +148,7 @@ export function planChange(
     isBlocked: !isResumed &&
       (leaving.some((one) => isUnstoppable(one.container) || !isNamed(one)) ||
         awaitsUnchanged(incoming, workload, serving)),
-    hasTrial: switching !== undefined || own.some(({ container, owner }) => {
+    hasStartupCheck: switching !== undefined || own.some(({ container, owner }) => {
       const wanted = containerOf(current ?? workload, owner);
       if (container.phase === "created") return current?.wasHealthy;
       return container.phase === "running" || wanted !== undefined && !hasEnded(container, wanted);

@@ -40,9 +40,9 @@ function lines({ deployments, slots }: ContainerPlan): string[] {
   const changes = [...deployments.values()].flatMap(({ change }) => change?.isBlocked === false ? [change] : []);
   return [
     ...slots.flatMap(({ steps }) => steps.map(shown)),
-    ...changes.map(({ hasTrial, incoming, outgoing }) =>
+    ...changes.map(({ hasStartupCheck, incoming, outgoing }) =>
       [
-        hasTrial ? "change" : "change untried",
+        hasStartupCheck ? "change" : "change unchecked",
         ...incoming.map(({ started, wanted }) => `+${wanted.name}${started ? " started" : ""}`),
         ...outgoing.map(({ container, removal }) => `-${container.name} ${removal}`),
       ].join(" ")
@@ -107,7 +107,7 @@ Deno.test("planContainers() removes an old container early only if a boot would 
   ]);
 });
 
-Deno.test("planContainers() keeps a damaged old container through the trial, as it could not be created again", () => {
+Deno.test("planContainers() keeps a damaged old container through the startup check, as nothing could recreate it", () => {
   const changeIf = (damage: Inspection["damage"]) =>
     stepsIfDamaged(WEB, desiredStateOf([WEB_2]), RUNNING, damage).at(-1);
   assertEquals(changeIf("image"), "change +app -web-1.app spared");
@@ -135,12 +135,12 @@ Deno.test("planContainers() keeps the old workload in service until its change",
   );
 });
 
-Deno.test("planContainers() plans no trial when the old container is a completed job or has never run", () => {
+Deno.test("planContainers() plans no startup check when the old container is a completed job or has never run", () => {
   const job = containerOf("app", { restartPolicy: "on-failure" });
   const changed = desiredStateOf([entryOf(1, [{ ...job, image: "localhost/app:2" }], 2)]);
   const ended = madeFrom(WEB, job, { phase: "exited", exitedAtS: 200 });
   const never = madeFrom(WEB, job, { phase: "created", startedAtS: 0 });
-  for (const old of [ended, never]) assertEquals(steps(changed, old), ["change untried +app -web-1.app spared"]);
+  for (const old of [ended, never]) assertEquals(steps(changed, old), ["change unchecked +app -web-1.app spared"]);
 });
 
 Deno.test("planContainers() resumes an interrupted switch, unless its workload is no longer desired", () => {

@@ -3,8 +3,8 @@
  * effects.
  *
  * `plan_containers.ts` finds the steps that each container needs, and this file adds two restrictions. Containers of an
- * update on trial are left alone, and so is a deployment that waits for a slow stop. And nothing is pruned while a desired deployment is missing or unusable, because it
- * could need any image or volume.
+ * update in its startup check are left alone, and so is a deployment that waits for a slow stop. And nothing is pruned
+ * while a desired deployment is missing or unusable, because it could need any image or volume.
  *
  * @module
  */
@@ -16,7 +16,7 @@ import { type ContainerPlan, isRemoved, planContainers, type Problem } from "./p
 import { type DamageFacts, type SlotPlan, withoutRepairs } from "./plan_slots.ts";
 
 /** A change whose new containers are being verified in the background. */
-export interface Trial {
+export interface StartupCheck {
   readonly change: ChangePlan;
   /**
    * Why each container was rolled back the last time this update was tried. The status keeps showing these failures
@@ -31,10 +31,10 @@ export interface Observed {
   /** The containers that Podman lists and that might belong to this agent. */
   readonly containers: readonly EngineContainer[];
   /**
-   * The updates that were on trial when `containers` was read, by deployment ID. They run in the background, so their
-   * containers could have changed since.
+   * The updates that were in their startup check when `containers` was read, by deployment ID. They run in the
+   * background, so their containers could have changed since.
    */
-  readonly trials: ReadonlyMap<string, Trial>;
+  readonly startupChecks: ReadonlyMap<string, StartupCheck>;
   /** The IDs of the deployments for which a restart, a transfer or the upkeep is waiting for a slow stop. */
   readonly stopping: ReadonlySet<string>;
   /** The deployments' records, keyed by deployment ID. */
@@ -44,20 +44,21 @@ export interface Observed {
   readonly isSaved: boolean;
 }
 
-export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "desired" | "stopping" | "trials"> {
-  /** The per-container plans (`slots`) that are safe to execute now, because they do not interfere with a trial. */
+export interface PassPlan
+  extends ContainerPlan, Pick<Observed, "containers" | "desired" | "stopping" | "startupChecks"> {
+  /** The per-container plans (`slots`) that are safe to execute now, because they disturb no startup check. */
   readonly upkeep: readonly SlotPlan[];
   /** The plans of the `stopping` deployments. Their work is half done, so nothing is concluded from them. */
   readonly frozen: readonly SlotPlan[];
-  /** The deployment updates that are either on trial or waiting to start. */
+  /** The deployment updates that are either in their startup check or waiting to start. */
   readonly changes: readonly ChangePlan[];
-  /** The items of `changes` whose trial has not started yet. */
+  /** The items of `changes` whose startup check has not started yet. */
   readonly pendingChanges: readonly ChangePlan[];
   /**
-   * The IDs of the deployments whose trial must be cancelled, because the deployment was removed or has a newer
+   * The IDs of the deployments whose startup check must be cancelled, because the deployment was removed or has a newer
    * workload.
    */
-  readonly cancelledTrials: readonly string[];
+  readonly cancelledStartupChecks: readonly string[];
   /** Identifies the image pulls that must keep running, because planned containers need their images. */
   readonly pullKeys: readonly string[];
   /** Maps each image that a current or planned container needs to the generation of its deployment. */
@@ -68,8 +69,8 @@ export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "
    */
   readonly isAllKnown: boolean;
   /**
-   * Whether it is safe to remove unused images, networks and volumes. False during a trial. The trial might need them
-   * for a rollback, or use them in containers that it created after `containers` was read.
+   * Whether it is safe to remove unused images, networks and volumes. False during a startup check, which might need
+   * them for a rollback, or use them in containers that it created after `containers` was read.
    */
   readonly mayPrune: boolean;
   /** Whether a container waits for something that Podman will soon finish by itself, such as a first health check. */
@@ -77,41 +78,45 @@ export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "
 }
 
 export function planPass(deviceId: string, observed: Observed): PassPlan {
-  const { containers, damage, desired, isSaved, records, stopping, trials } = observed;
+  const { containers, damage, desired, isSaved, records, stopping, startupChecks } = observed;
   // Repair damaged containers only once `workloads.json` lists their volumes (`isSaved`). A repair removes a container
   // before it creates the replacement, and in between only that file records the container's anonymous volumes.
   const plan = planContainers(deviceId, desired, containers, records, isSaved ? damage : withoutRepairs(damage));
   const isFrozen = ({ owner }: SlotPlan) => stopping.has(owner.deploymentId);
   const frozen = plan.slots.filter(isFrozen);
-  const upkeep = slotsOutside(trials, plan.slots).filter((slot) => !isFrozen(slot));
-  const changes = changesOf(plan, trials);
-  const pendingChanges = changes.filter(({ deploymentId }) => !trials.has(deploymentId) && !stopping.has(deploymentId));
+  const upkeep = slotsOutside(startupChecks, plan.slots).filter((slot) => !isFrozen(slot));
+  const changes = changesOf(plan, startupChecks);
+  const pendingChanges = changes.filter(({ deploymentId }) =>
+    !startupChecks.has(deploymentId) && !stopping.has(deploymentId)
+  );
   const incoming = changes.flatMap((change) => change.incoming);
   const isAllKnown = desired.whole && plan.leftAlone.size === 0;
   return {
     ...plan,
     containers,
     desired,
-    trials,
+    startupChecks,
     stopping,
     upkeep,
     frozen,
     changes,
     pendingChanges,
-    cancelledTrials: [...trials].filter(([, { change }]) => isUnwanted(change, desired, plan)).map(([id]) => id),
+    cancelledStartupChecks: [...startupChecks].filter(([, { change }]) => isUnwanted(change, desired, plan)).map((
+      [id],
+    ) => id),
     pullKeys: [...upkeep.map(({ key }) => key), ...incoming.map(pullKeyOf)],
     wantedImages: imagesOf([...upkeep, ...frozen, ...incoming]),
     isAllKnown,
-    mayPrune: isAllKnown && trials.size === 0 && stopping.size === 0,
+    mayPrune: isAllKnown && startupChecks.size === 0 && stopping.size === 0,
     isSettling: upkeep.some((slot) => slot.awaitsOthers || awaitsHealth(slot)) ||
       pendingChanges.some(awaitsContainer) ||
-      [...trials.values()].some(({ change }) => mayOutlastChecks(change)),
+      [...startupChecks.values()].some(({ change }) => mayOutlastChecks(change)),
   };
 }
 
-/** Lists each deployment's update: the one already on trial, or else the planned one. */
-export function changesOf(plan: ContainerPlan, trials: ReadonlyMap<string, Trial>): ChangePlan[] {
-  return [...plan.deployments].flatMap(([id, { change }]) => trials.get(id)?.change ?? change ?? []);
+/** Lists each deployment's update: the one already in its startup check, or else the planned one. */
+export function changesOf(plan: ContainerPlan, startupChecks: ReadonlyMap<string, StartupCheck>): ChangePlan[] {
+  return [...plan.deployments].flatMap(([id, { change }]) => startupChecks.get(id)?.change ?? change ?? []);
 }
 
 /**
@@ -123,26 +128,26 @@ function mayOutlastChecks({ incoming, workload }: ChangePlan): boolean {
 }
 
 /**
- * The container plans that are safe to execute while trials run. Leaves out the containers that a trial is changing.
- * Also postpones the removal of a container while its deployment is on trial.
+ * The container plans that are safe to execute while startup checks run. Leaves out the containers that a startup check
+ * is changing. Also postpones the removal of a container while its deployment is in its startup check.
  */
-function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPlan[]): SlotPlan[] {
-  const owned = new Set([...trials.values()].flatMap(({ change }) => change.slots.map(({ key }) => key)));
+function slotsOutside(startupChecks: ReadonlyMap<string, StartupCheck>, slots: readonly SlotPlan[]): SlotPlan[] {
+  const owned = new Set([...startupChecks.values()].flatMap(({ change }) => change.slots.map(({ key }) => key)));
   return slots.filter(({ key, owner, wanted }) => {
-    const isLeaving = wanted === undefined && trials.has(owner.deploymentId);
+    const isLeaving = wanted === undefined && startupChecks.has(owner.deploymentId);
     return !owned.has(key) && !isLeaving;
   });
 }
 
 /**
- * Whether an update on trial must be cancelled, because its deployment was removed or a newer version has arrived. An
- * update that might be migrating data continues despite a newer version. The plan marks such an update by leaving
- * `record.switching.next` set.
+ * Whether an update in its startup check must be cancelled, because its deployment was removed or a newer version has
+ * arrived. An update that might be migrating data continues despite a newer version. The plan marks such an update by
+ * leaving `record.switching.next` set.
  */
-function isUnwanted(onTrial: ChangePlan, desired: DesiredState, plan: ContainerPlan): boolean {
-  if (isRemoved(desired, onTrial)) return true;
-  const { record, revision } = plan.deployments.get(onTrial.deploymentId) ?? {};
-  const isSuperseded = revision !== undefined && revision !== onTrial.revision;
+function isUnwanted(checked: ChangePlan, desired: DesiredState, plan: ContainerPlan): boolean {
+  if (isRemoved(desired, checked)) return true;
+  const { record, revision } = plan.deployments.get(checked.deploymentId) ?? {};
+  const isSuperseded = revision !== undefined && revision !== checked.revision;
   return isSuperseded && record?.switching?.next === undefined;
 }
 

@@ -21,25 +21,25 @@ const NEXT_WEB = entryOf(1, [NEXT_APP, DB], 2);
 /** The plan of a device on which `WEB` is in service. */
 function planFor(desired: DesiredState, changes: Partial<Observed> = {}): PassPlan {
   const containers = [madeFrom(WEB, APP), madeFrom(WEB, DB)];
-  const observed = { desired, containers, trials: new Map(), records: recordsOf(WEB), damage: NO_DAMAGE };
+  const observed = { desired, containers, startupChecks: new Map(), records: recordsOf(WEB), damage: NO_DAMAGE };
   return planPass(DEVICE_ID, { ...observed, stopping: new Set(), isSaved: true, ...changes });
 }
 
-/** The same device once it has begun the trial of another entry. */
-function planDuringTrial(onTrial: DesiredStateEntry, desired: DesiredState): PassPlan {
-  const [change] = planFor(desiredStateOf([onTrial])).changes;
+/** The same device once it has begun the startup check of another entry. */
+function planDuringStartupCheck(checked: DesiredStateEntry, desired: DesiredState): PassPlan {
+  const [change] = planFor(desiredStateOf([checked])).changes;
   const record = recordsOf(WEB).get(WEB.deploymentId);
   assert(change !== undefined && record !== undefined);
   return planFor(desired, {
-    containers: [madeFrom(onTrial, NEXT_APP, { name: "web-1.app_next" }), madeFrom(WEB, DB)],
-    trials: new Map([[WEB.deploymentId, { change, failures: new Map() }]]),
+    containers: [madeFrom(checked, NEXT_APP, { name: "web-1.app_next" }), madeFrom(WEB, DB)],
+    startupChecks: new Map([[WEB.deploymentId, { change, failures: new Map() }]]),
     records: new Map([[WEB.deploymentId, beginSwitch(record, change.workload, [])]]),
   });
 }
 
 const namesOf = (slots: PassPlan["slots"]) => slots.map(({ owner }) => owner.container);
 
-Deno.test("planPass() allows pruning when every desired workload is known and none is on trial", () => {
+Deno.test("planPass() allows pruning when every desired workload is known and none is in its startup check", () => {
   const { isAllKnown, mayPrune } = planFor(desiredStateOf([WEB]));
   assertEquals({ isAllKnown, mayPrune }, { isAllKnown: true, mayPrune: true });
 });
@@ -57,27 +57,27 @@ for (const [condition, desired] of PARTLY_KNOWN) {
   });
 }
 
-Deno.test("planPass() leaves a trial its containers and images, and does not begin its change again", () => {
-  const plan = planDuringTrial(NEXT_WEB, desiredStateOf([NEXT_WEB]));
+Deno.test("planPass() leaves a startup check its containers and images, and does not begin its change again", () => {
+  const plan = planDuringStartupCheck(NEXT_WEB, desiredStateOf([NEXT_WEB]));
   assertEquals(namesOf(plan.upkeep), ["db"]);
-  assertEquals([plan.changes.length, plan.pendingChanges, plan.cancelledTrials], [1, [], []]);
+  assertEquals([plan.changes.length, plan.pendingChanges, plan.cancelledStartupChecks], [1, [], []]);
   assertEquals(plan.wantedImages.get(NEXT_APP.image), 2);
   assertEquals(plan.mayPrune, false);
 });
 
-Deno.test("planPass() cancels the trial of a removed deployment, and removes nothing before it has ended", () => {
-  const plan = planDuringTrial(NEXT_WEB, desiredStateOf([]));
-  assertEquals([plan.cancelledTrials, plan.upkeep], [[WEB.deploymentId], []]);
+Deno.test("planPass() cancels the startup check of a removed deployment, and removes nothing before it has ended", () => {
+  const plan = planDuringStartupCheck(NEXT_WEB, desiredStateOf([]));
+  assertEquals([plan.cancelledStartupChecks, plan.upkeep], [[WEB.deploymentId], []]);
 });
 
-Deno.test("planPass() cancels a trial for a newer change, unless that trial must not be rolled back", () => {
+Deno.test("planPass() cancels a startup check for a newer change, unless that check must not be rolled back", () => {
   const newer = desiredStateOf([entryOf(1, [containerOf("app", { image: "localhost/app:3" }), DB], 3)]);
-  assertEquals(planDuringTrial(NEXT_WEB, newer).cancelledTrials, [WEB.deploymentId]);
-  assertEquals(planDuringTrial({ ...NEXT_WEB, rollBack: false }, newer).cancelledTrials, []);
+  assertEquals(planDuringStartupCheck(NEXT_WEB, newer).cancelledStartupChecks, [WEB.deploymentId]);
+  assertEquals(planDuringStartupCheck({ ...NEXT_WEB, rollBack: false }, newer).cancelledStartupChecks, []);
 });
 
-Deno.test("planPass() lets a trial go on while its entry is unknown", () => {
-  assertEquals(planDuringTrial(NEXT_WEB, desiredStateOf([], { whole: false })).cancelledTrials, []);
+Deno.test("planPass() lets a startup check go on while its entry is unknown", () => {
+  assertEquals(planDuringStartupCheck(NEXT_WEB, desiredStateOf([], { whole: false })).cancelledStartupChecks, []);
 });
 
 Deno.test("planPass() repairs a damaged container only once its volumes are saved", () => {

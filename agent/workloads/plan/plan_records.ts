@@ -52,20 +52,22 @@ export interface RecordsPlan {
  * @param before The records as they were when the plan was made
  */
 export function planRecords(
-  { deployments, slots, stopping, trials }: PassPlan,
+  { deployments, slots, stopping, startupChecks }: PassPlan,
   before: ReadonlyMap<string, DeploymentRecord>,
   { hasFailed, nowMs, restarts }: RecordFacts,
 ): RecordsPlan {
-  const records = new Map([...before].filter(([id]) => deployments.has(id) || trials.has(id) || stopping.has(id)));
+  const records = new Map(
+    [...before].filter(([id]) => deployments.has(id) || startupChecks.has(id) || stopping.has(id)),
+  );
   // If a deployment's record was dropped, `mustReplan` gets the records saved before its containers are removed.
   // Otherwise a boot without NATS would recreate the containers from the old record. If the disk cannot be written, the
   // containers are removed anyway, because that might free some space.
   let mustReplan = records.size < before.size;
   const rollbacks: DeploymentRecord[] = [];
   for (const [id, { change, record, revision }] of deployments) {
-    // Skip a deployment whose new containers are on trial, because the background task of that trial updates its
-    // record. The record of a stopping deployment must keep its note on which containers to start again.
-    if (trials.has(id) || stopping.has(id)) continue;
+    // Skip a deployment whose new containers are in their startup check, because the background task of that check
+    // updates its record. The record of a stopping deployment must keep its note on which containers to start again.
+    if (startupChecks.has(id) || stopping.has(id)) continue;
     const kept = change?.isGoingBack && hasFailed(change) ? recordFailedRollback(record, revision) : record;
     const own = slots.filter(({ owner }) => owner.deploymentId === id);
     const listed = afterListing(kept, revision, seenIn(own, restarts), nowMs);

@@ -432,7 +432,10 @@ test("a rollback after crashes still skips a backup job if a power cut interrupt
   await until(world, "ready");
   await crash(world, "2", 2);
   world.engine.restart(idOf(world, "web"));
-  await world.until("the old server's trial", () => runs(world).includes("web 1") && idOf(world, "web_next") !== "");
+  await world.until(
+    "the old server's startup check",
+    () => runs(world).includes("web 1") && idOf(world, "web_next") !== "",
+  );
   // The agent dies in its next call.
   world.engine.before = () => new Promise(() => {});
   await world.clock.advance(10_000);

@@ -41,7 +41,7 @@ export function refusal(reason: NonNullable<RestartAnswer["problem"]>["reason"],
   return { schema: RESTART_SCHEMA, restarted: [], waiting: [], problem: { reason, message: bounded(message) } };
 }
 
-/** Refuses a restart while the deployment is being updated, because the new containers would then fail their trial. */
+/** Refuses a restart during the deployment's update, because the new containers would then fail their startup check. */
 export function switchRefusal(deployment: string, records: Iterable<DeploymentRecord>): RestartAnswer | undefined {
   const isSwitching = [...records].some(({ name, switching }) => name === deployment && switching?.next !== undefined);
   return isSwitching

@@ -2,7 +2,7 @@
  * The rules of the startup check, which `act/startup_check.ts` runs. This module does no I/O.
  *
  * Each new container must run for some seconds and pass any health check. A one-off job also passes by exiting with
- * code 0. After an excused or routine exit, a container's trial begins again.
+ * code 0. After an excused or routine exit, a container's startup check begins again.
  *
  * @module
  */
@@ -18,11 +18,11 @@ import { awaitedBy, presentIn } from "./start_order.ts";
 
 /** A new container that has been started. */
 interface Run {
-  /** When the container's trial began, on the monotonic clock. */
+  /** When the container's startup check began, on the monotonic clock. */
   readonly sinceMs: number;
-  /** The container as Podman first listed it in the trial. A different start time later reveals a restart. */
+  /** The container as Podman first listed it in the startup check. A different start time later reveals a restart. */
   readonly first: EngineContainer | undefined;
-  /** How many excused exits have made its trial begin again since the agent started it. */
+  /** How many excused exits have made its startup check begin again since the agent started it. */
   readonly exits: number;
   /** Whether a listing has found the container healthy in this run. */
   readonly hasPassedCheck?: boolean;
@@ -208,7 +208,7 @@ function hasRoutineExit(change: ChangePlan, { wanted }: Incoming, run: Run, now:
   return isRoutineExit({ container: first, hasPassedCheck }, now, wanted, change.workload.containers);
 }
 
-/** Whether a container has exited during its trial, and its restart policy brings it back. */
+/** Whether a container has exited during its startup check, and its restart policy brings it back. */
 function isComingBack({ wanted }: Incoming, { first }: Run, container: EngineContainer): boolean {
   if (hasEnded(container, wanted) || container.state === "paused") return false;
   return container.phase !== "running" || container.startedAtS !== first?.startedAtS;

@@ -32,9 +32,14 @@ interface RerunOptions extends ApplyOptions {
  *
  * @returns whether the caller must plan again
  */
-export async function tendReruns({ deployments, stopping, trials }: PassPlan, options: RerunOptions): Promise<boolean> {
+export async function tendReruns(
+  { deployments, stopping, startupChecks }: PassPlan,
+  options: RerunOptions,
+): Promise<boolean> {
   const { clock, downtimes, gate } = options;
-  const reruns = [...deployments].flatMap(([id, { reruns }]) => trials.has(id) || stopping.has(id) ? [] : reruns);
+  const reruns = [...deployments].flatMap(([id, { reruns }]) =>
+    startupChecks.has(id) || stopping.has(id) ? [] : reruns
+  );
   for (const rerun of reruns) {
     const nowMs = clock.monotonicMs();
     const step = nextRerunStep(rerun, downtimes.excuses(rerun.slot.owner, nowMs), nowMs);

@@ -176,9 +176,9 @@ export class LateDns {
    */
   async #findLate(containers: readonly EngineContainer[]): Promise<Serving[]> {
     const { changes, engine, onProgress } = this.#options;
-    // Restart nothing while any deployment is switching to new containers, because a restart would fail their trial.
-    // Restarting just the other deployments would not help. Podman sets up outside access once for all its networks,
-    // and does so again only after all their containers have stopped.
+    // Restart nothing while any deployment is switching to new containers, because a restart would fail their startup
+    // check. Restarting just the other deployments would not help. Podman sets up outside access once for all its
+    // networks, and does so again only after all their containers have stopped.
     if (changes.records.values().some(({ switching }) => switching?.next)) return [];
     const late: Serving[] = [];
     for (const one of containers.flatMap((container) => this.#findRestartable(container) ?? [])) {

@@ -27,7 +27,8 @@ export class MisplacedContainers {
   }
 
   /**
-   * Restarts the first misplaced container. It does not wait for a trial to end, because the application is down.
+   * Restarts the first misplaced container. It does not wait for a startup check to end, because the application is
+   * down.
    *
    * @returns whether a container may have changed
    */

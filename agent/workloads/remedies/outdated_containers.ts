@@ -81,9 +81,9 @@ export class OutdatedContainers {
    * @returns true if it tried to change any container, so that the caller's list of containers is out of date
    */
   async tend(plan: PassPlan, options: ApplyOptions): Promise<boolean> {
-    const { trials, upkeep } = plan;
-    // Deployments on trial are skipped, because restarting any of their containers could fail the trial.
-    const slots = upkeep.filter(({ owner }) => !trials.has(owner.deploymentId));
+    const { startupChecks, upkeep } = plan;
+    // Deployments in their startup check are skipped, because restarting any of their containers could fail it.
+    const slots = upkeep.filter(({ owner }) => !startupChecks.has(owner.deploymentId));
     const outdated = await this.#find(slots, plan, options);
     for (const [slot, remedy] of outdated) {
       await this.#restarter.restartSlot(slot, remedy, slots, options);

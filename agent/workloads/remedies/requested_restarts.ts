@@ -33,7 +33,7 @@ import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
 
 interface RequestedRestartsOptions extends ListingOptions {
   readonly announceStop: AnnounceStop;
-  readonly changes: Pick<DeploymentChanges, "records" | "trials">;
+  readonly changes: Pick<DeploymentChanges, "records" | "startupChecks">;
   readonly clock: Clock;
   readonly downtimes: Pick<PlannedDowntimes, "excuses">;
   readonly log: Logger;
@@ -134,9 +134,9 @@ export class RequestedRestarts {
   }
 
   #switchRefusal({ deployment }: RestartTarget): RestartAnswer | undefined {
-    const { changes: { records, trials }, suspended } = this.#options;
+    const { changes: { records, startupChecks }, suspended } = this.#options;
     // A change that is being undone has left the record, but its containers may still need those that it did not touch.
-    const isStopping = [...suspended.deploymentIds, ...trials.keys()].some((id) =>
+    const isStopping = [...suspended.deploymentIds, ...startupChecks.keys()].some((id) =>
       records.get(id)?.name === deployment
     );
     return switchRefusal(deployment, records.values()) ??

@@ -124,7 +124,7 @@ pure(
       await world.clock.advance(600_000);
       assertEquals(world.changes(), changes);
       world.desire([entryOf(1, [containerOf("app", { ...CHECKED, env: { A: "1" } })], 2)]);
-      await world.until("the trial", () => world.running().includes("web-1.app_next"));
+      await world.until("the startup check", () => world.running().includes("web-1.app_next"));
       assertMatch((await restart(world)).problem?.message ?? "", /is switching/);
       await untilWell(world);
     }),

@@ -12,7 +12,7 @@ import { workloadOf } from "../plan/deployment_record.ts";
 import { overdueSuccessors } from "../plan/migration_wait.ts";
 import { type ChangePlan, pullKeyOf, slotsAfter } from "../plan/plan_change.ts";
 import { isRemoved, type Problem } from "../plan/plan_containers.ts";
-import { changesOf, type PassPlan, type Trial } from "../plan/plan_pass.ts";
+import { changesOf, type PassPlan, type StartupCheck } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { type DeploymentView, deploymentViews, hasRestarted, type SlotFacts, withHealth } from "./deployment_view.ts";
 
@@ -29,7 +29,7 @@ interface ChangeFacts {
    * The updates whose new containers are being watched to see if they stay up, by deployment ID. Includes updates that
    * began after the plan was made.
    */
-  readonly trials: ReadonlyMap<string, Trial>;
+  readonly startupChecks: ReadonlyMap<string, StartupCheck>;
   /** Returns why the last attempt to replace this container failed, or null if it did not fail. */
   failureOf(slot: SlotPlan): Problem | null;
 }
@@ -41,7 +41,7 @@ interface ChangeFacts {
  */
 export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: SlotFacts): DeploymentView[] {
   const { desired, leftAlone } = plan;
-  const changes = changesOf(plan, facts.trials);
+  const changes = changesOf(plan, facts.startupChecks);
   const shown = changes.filter((change) => !change.isGoingBack || !rollbackOf(change.deploymentId, plan, facts));
   const slots = slotsAfter(plan.slots, shown)
     .filter(({ owner }) => desired.entries.has(owner.deploymentId) || isRemoved(desired, owner));
@@ -54,9 +54,10 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const amended = rollback === undefined ? view : rolledBackView(view, rollback, change, facts);
     const overdue = change === undefined ? [] : overdueSuccessors(change, plan.containers, facts.nowMs);
     if (change !== undefined && overdue.length > 0) return migratingView(amended, overdue, isDesired(change, plan));
-    // Report the health of the current containers only if it is known. It is unknown during a trial of new containers,
-    // because the current ones are then stopped. It is also unknown if the agent has rejected the deployment's spec.
-    const isKnown = desired.entries.has(id) && !facts.trials.has(id) && !leftAlone.has(id);
+    // Report the health of the current containers only if it is known. It is unknown during a startup check of new
+    // containers, because the current ones are then stopped. It is also unknown if the agent has rejected the
+    // deployment's spec.
+    const isKnown = desired.entries.has(id) && !facts.startupChecks.has(id) && !leftAlone.has(id);
     const inService = plan.slots.filter(({ owner }) => owner.deploymentId === id);
     if (!isKnown) return amended;
     const judged = withHealth(withServing(amended, change), inService, serving);
@@ -152,13 +153,13 @@ function slotFactsDuring(
     // This change is outdated: a newer revision of the deployment is waiting for it to end. Hide its failure, which
     // would otherwise be blamed on the newer revision.
     if (change.revision !== plan.deployments.get(change.deploymentId)?.revision) return null;
-    const trial = facts.trials.get(change.deploymentId);
-    if (trial !== undefined) return trial.failures.get(slot.key) ?? null;
+    const check = facts.startupChecks.get(change.deploymentId);
+    if (check !== undefined) return check.failures.get(slot.key) ?? null;
     const old = replaced.get(slot.key);
     return failureOfBoth(change, facts.failureOf(slot), old ? serving.failureOf(old) : null);
   };
   const upcoming = changes.filter(({ deploymentId, isBlocked, slots }) =>
-    !isBlocked && !facts.trials.has(deploymentId) && slots.every((slot) => failureOf(slot) === null)
+    !isBlocked && !facts.startupChecks.has(deploymentId) && slots.every((slot) => failureOf(slot) === null)
   );
   return {
     ...serving,
@@ -166,7 +167,7 @@ function slotFactsDuring(
     awaitsChange: ({ owner }) => upcoming.some(({ deploymentId }) => deploymentId === owner.deploymentId),
     predecessorOf: (slot) => changing.has(slot) ? replaced.get(slot.key) : undefined,
     restartsOf: (slot) => changing.has(slot) ? 0 : serving.restartsOf(slot),
-    tried: (slot) => changing.has(slot) ? facts.trials.has(slot.owner.deploymentId) : serving.tried(slot),
+    tried: (slot) => changing.has(slot) ? facts.startupChecks.has(slot.owner.deploymentId) : serving.tried(slot),
     pulling: (slot) => serving.pulling(changing.has(slot) ? { ...slot, key: pullKeyOf(slot) } : slot),
   };
 }

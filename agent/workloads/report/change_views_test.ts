@@ -1,4 +1,4 @@
-/** What a deployment reports while the new containers of a change are on trial. */
+/** What a deployment reports while the new containers of a change are in their startup check. */
 import { assertEquals } from "@std/assert";
 import { app, desire, idOf, imageOf, storyTest, until, view } from "../../../testing/agent/workload_stories.ts";
 import type { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
@@ -16,7 +16,7 @@ for (const [reason, setObstacle] of Object.entries(OBSTACLES)) {
     desire(world, [app("db", "2", undefined, { ...SLOW, secrets: [{ name: "key", env: "KEY" }] })]);
     await until(world, reason);
     setObstacle(world, false);
-    await world.until("the trial", () => idOf(world, "db_next") !== "", 600_000);
+    await world.until("the startup check", () => idOf(world, "db_next") !== "", 600_000);
     await world.clock.advance(10_000);
     assertEquals([view(world)?.phase, view(world)?.error], ["progressing", undefined]);
   }, [app("db", "1")]);

@@ -59,9 +59,9 @@ export class ContainerStarts {
   }
 
   /** Gives the verdict after a pass that has tried all starts that were due, and has changed nothing. */
-  async judge({ stopping, trials, upkeep }: PassPlan, options: ApplyOptions): Promise<void> {
+  async judge({ stopping, startupChecks, upkeep }: PassPlan, options: ApplyOptions): Promise<void> {
     // The upkeep leaves out the deployments that are busy in the background.
-    if (this.#hasStarted || trials.size > 0 || stopping.size > 0) return;
+    if (this.#hasStarted || startupChecks.size > 0 || stopping.size > 0) return;
     for (const slot of upkeep) {
       const failure = this.#attempts.failureOf(slot);
       if (slot.state.kind !== "present" || !this.#provenSlots.has(slot.key)) continue;

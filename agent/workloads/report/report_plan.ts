@@ -31,7 +31,7 @@ interface ReportParts {
   readonly survey: Pick<ContainerSurvey, "digestOf">;
   readonly restarts: Pick<RestartCounts, "excusedExitAtOf" | "isRecovering" | "recentOf" | "totalOf">;
   readonly upkeepAttempts: Pick<SlotAttempts, "failureOf" | "tried">;
-  readonly changes: Pick<DeploymentChanges, "attempts" | "isTooLate" | "records" | "trials">;
+  readonly changes: Pick<DeploymentChanges, "attempts" | "isTooLate" | "records" | "startupChecks">;
   readonly images: Pick<FetchedImages, "limitOn">;
   readonly puller: Pick<ImagePuller, "state">;
   readonly pullReports: Pick<PullReports, "progressOf">;
@@ -44,14 +44,14 @@ interface ReportParts {
 /** Hands the status of each deployment to the publisher, which sends the changed statuses to NATS in the background. */
 export function report(plan: PassPlan, parts: ReportParts): void {
   const { changes, clock, comebacks, restarts, statuses, stops } = parts;
-  // A trial tests a deployment's new containers in the background. Include the trials that have ended since `plan` was
-  // made, because `plan` does not reflect their results yet.
-  const trials = new Map([...plan.trials, ...changes.trials]);
+  // A startup check tests a deployment's new containers in the background. Include the checks that have ended since
+  // `plan` was made, because `plan` does not reflect their results yet.
+  const startupChecks = new Map([...plan.startupChecks, ...changes.startupChecks]);
   const failureOf = (slot: SlotPlan) => changes.attempts.failureOf(slot);
-  const facts = { records: changes.records, trials, failureOf, nowMs: clock.nowMs() };
+  const facts = { records: changes.records, startupChecks, failureOf, nowMs: clock.nowMs() };
   const views = viewsWithChanges(plan, facts, servingFacts(parts));
   const shown = comebacks.maskExpectedRestarts(views, plan.stopping)
-    .map((view) => trials.has(view.deploymentId) ? view : withMissedWindow(view, plan, parts))
+    .map((view) => startupChecks.has(view.deploymentId) ? view : withMissedWindow(view, plan, parts))
     .map((view) => defined({ ...view, excusedExitAt: restarts.excusedExitAtOf(view.deploymentId) }))
     .map((view) => withDownloads(view, plan, parts))
     .map((view) => withSavedEdits(view, parts))

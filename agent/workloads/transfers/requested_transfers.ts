@@ -36,7 +36,7 @@ const TIDY_FAILED = "cannot delete the files of an export or import";
 
 interface RequestedTransfersOptions extends Omit<TransferParts, "turns" | "watchStart"> {
   readonly announceStop: AnnounceStop;
-  readonly changes: Pick<DeploymentChanges, "records" | "trials">;
+  readonly changes: Pick<DeploymentChanges, "records" | "startupChecks">;
   readonly restarts: Pick<RestartCounts, "endBackoffs" | "noteExcusedExit" | "recentOf">;
   readonly upkeepAttempts: Pick<SlotAttempts, "forget">;
   readonly log: Logger;
@@ -129,7 +129,7 @@ export class RequestedTransfers {
   ): Promise<boolean> {
     const { clock, onProgress } = this.#options;
     for (const [id, start] of this.#starts) {
-      if (!plan.trials.has(id) && !plan.stopping.has(id)) this.#judge(id, start, viewOf(id));
+      if (!plan.startupChecks.has(id) && !plan.stopping.has(id)) this.#judge(id, start, viewOf(id));
     }
     if (!this.#turns.isAnyWaiting) return false;
     const announceStop: AnnounceStop = (stop) => this.#announceStop(stop);
@@ -162,12 +162,12 @@ export class RequestedTransfers {
     start.end(outcome.end);
   }
 
-  #stateOf({ slots, stopping, trials }: PassPlan): DeviceState {
+  #stateOf({ slots, stopping, startupChecks }: PassPlan): DeviceState {
     const { changes, clock, restarts } = this.#options;
     return {
       records: [...changes.records.values()],
       slots,
-      checking: new Set([...trials.keys(), ...changes.trials.keys()]),
+      checking: new Set([...startupChecks.keys(), ...changes.startupChecks.keys()]),
       stopping,
       hasCrashed: (slot) => restarts.recentOf(slot) > 0,
       monotonicMs: clock.monotonicMs(),

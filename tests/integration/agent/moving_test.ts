@@ -76,7 +76,7 @@ Deno.test("fleetctl nats move takes a real agent to a new address and a new CA",
       await fails(move, 10, "Moved: 0 of 1 device");
       await fails(`${move} --withdraw`, 4, "some devices have not moved");
       await succeeds(`${move} --withdraw --force`);
-      await waitUntil("the trial of the withdrawal", () => /keeping the present.*withdraw/.test(agent.output));
+      await waitUntil("the attempt at the withdrawal", () => /keeping the present.*withdraw/.test(agent.output));
       await untilHeard();
     });
 

@@ -155,7 +155,7 @@ podmanTest("a change that fails to run leaves the previous container running, an
   await Deno.writeTextFile(`${podman.directory}/secret`, "hunter2\n");
   await podman.podman("secret", "create", "key", `${podman.directory}/secret`);
   const words = "echo wrong password $(cat /run/secrets/key); printf '%020000d\\n' 0; printf fatal; exit 3";
-  // A check that has no verdict keeps the trial open, however late the container exits.
+  // A health check that has no verdict keeps the startup check open, however late the container exits.
   const healthCheck = { command: ["/bin/sh", "-c", "exit 1"], startPeriodSeconds: 600 };
   const dying = { command: ["/bin/sh", "-c", words], secrets: [{ name: "key" }], healthCheck };
   await desired.write([entryDocument(1, [app({ command: ["/bin/sh", "-c", `echo one; echo two; ${LONG[2]}`] })])]);
@@ -200,7 +200,7 @@ podmanTest(
       (await list()).map(({ imageId, labels, name, phase }) => ({ imageId, labels, name, phase }));
     const before = await shown();
     podman.registry.add("shop/app", [podman.layer, new Uint8Array(1_024)]);
-    // It crashes only once it has passed its trial, and then slowly enough for the agent to see each crash.
+    // It crashes only once it has passed its startup check, and then slowly enough for the agent to see each crash.
     const command = ["/bin/sh", "-c", "sleep 2; until [ -e /told/crash ]; do sleep 0.1; done; exit 1"];
     // A workload that can write to a volume is not taken back.
     const volumes = [{ type: "bind" as const, source: `${podman.directory}/tmp`, target: "/told", readOnly: true }];

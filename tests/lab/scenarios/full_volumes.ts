@@ -72,7 +72,7 @@ class Shop {
     const read = () => this.#lab.device.sh("curl -sf -m 15 127.0.0.1:8080/sales || true");
     const sales = await waitUntil("the till to serve", async () => await read() || null, 120_000, 500);
     assertEquals(sales, this.#sales ??= sales);
-    await until("the end of any trial", async () => await this.listed() !== undefined);
+    await until("the end of any startup check", async () => await this.listed() !== undefined);
   }
 
   async untilRecovered(): Promise<void> {

@@ -21,7 +21,7 @@ import { ensureBuckets, WORKLOAD_OPTIONS } from "./workloads.ts";
 
 const PORTS = [8081, 8082] as const;
 
-/** Serves `/name`, the name of its image. In an image named `bad` it crashes, a while after its trial. */
+/** Serves `/name`, the name of its image. In an image named `bad` it crashes, a while after its startup check. */
 const SERVER = `echo $(cat /name) $KEY; /bin/busybox httpd -p 80 -h /; trap 'exit 0' TERM
   if [ "$(cat /name)" = bad ]; then sleep 10 & wait; exit 1; fi; while :; do sleep 1; done`;
 
@@ -127,7 +127,7 @@ const cutWithoutNetwork: Scenario = {
     await desired.write([entryDocument(1, [server("api", one, PORTS[0]), server("ui", two, PORTS[1])])]);
     await untilReported(fleet.bus, ["web-1 1 ready"], DEVICE_ID, 90_000);
 
-    // The ports are swapped and a container is renamed. The trial lasts until a file appears.
+    // The ports are swapped and a container is renamed. The startup check lasts until a file appears.
     const healthCheck = { command: ["/bin/cat", "/well"], intervalSeconds: 1, startPeriodSeconds: 600 };
     const swapped = entryDocument(
       1,

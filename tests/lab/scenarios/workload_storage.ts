@@ -239,7 +239,8 @@ const ownerRolledBack: Scenario = {
     await untilStatus(lab, "2 failed ContainerFailed");
     assertEquals(await runInApp(lab, "cd /data; echo again >more; cat rows new more"), "old\ntried\nagain");
 
-    // A container with this policy is only stopped during the trial of an undo, which needs the former owner already.
+    // A container with this policy is only stopped during the startup check of an undo, which needs the former owner
+    // already.
     await deploy(lab, 3, { image, volumes: [{ ...volume, uid: 1_000 }], restartPolicy: "on-failure" });
     await untilStatus(lab, "3 ready");
     const command = ["/bin/sh", "-c", "echo undone >>/data/rows && exec sleep 9999"];
