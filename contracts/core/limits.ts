@@ -324,7 +324,7 @@ export const HISTORY_ERROR_MAX_CHARS = 200;
  * storage budget.
  */
 export const EARLIER_FAILURES_MAX = 8;
-/** Longest trial period (soak) of a rollout, in s: a day covers every daily job of a device. */
+/** Longest soak of a rollout, in s: a day covers every daily job of a device. */
 export const SOAK_MAX_S = 86_400;
 /** Most canaries of one rollout: 1% of the largest fleet. Additional canaries upgrade with the other devices. */
 export const ROLLOUT_CANARIES_MAX = 1_000;

@@ -173,10 +173,7 @@ const canary = object({
 /** A device that gets a change first. */
 export type Canary = {
   readonly id: string;
-  /**
-   * The canary's trial period (soak): the process that was first seen running the version, and since when, by the
-   * broker's clock.
-   */
+  /** The canary's soak: the process that was first seen running the version, and since when, by the broker's clock. */
   readonly soak?: {
     /**
      * Identifies the process that runs the version. A different process in the same `boot` means that it has restarted.
@@ -185,13 +182,12 @@ export type Canary = {
     readonly since: string;
     readonly boot?: number;
     /**
-     * A value that changes with each deliberate restart, such as a retry or a reboot task. The trial period then starts
-     * over.
+     * A value that changes with each deliberate restart, such as a retry or a reboot task. The soak then starts over.
      */
     readonly order?: string;
     /** When the device was last heard from, while it is silent. */
     readonly pausedAt?: string;
-    /** How often a reboot has made the canary's trial period start over. */
+    /** How often a reboot has made the canary's soak start over. */
     readonly reboots?: number;
     /** Identifies the last excused exit of a container that the soak has seen. Another one makes it start over. */
     readonly excusedExit?: number;
@@ -231,13 +227,13 @@ export type Cohort = {
   /** Devices that have started the change, and have not succeeded so far. */
   readonly started: string[];
   readonly succeeded: string[];
-  /** The devices of the first wave whose trial period (soak) has begun. */
+  /** The devices of the first wave whose soak has begun. */
   readonly soaks: Canary[];
   /** When the current wave passed, unless it is the first wave. The next wave starts one soak period later. */
   readonly passedAt?: string;
   /**
-   * Whether the cohort's canaries have completed their trial period (soak). With at most ten targets, the other devices
-   * then need no soak.
+   * Whether the cohort's canaries have completed their soak. With at most ten targets, the other devices then need no
+   * soak.
    */
   readonly hasSoaked?: boolean;
   /** How many failed or silent devices a person has accepted with `proceed`. */

@@ -33,8 +33,7 @@ const STEPS_MS = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1_440].map((minut
 const TICKS_MAX = 8;
 
 /**
- * A rollout counts as moving for this long after its latest success, in ms. That covers the trial period between most
- * waves.
+ * A rollout counts as moving for this long after its latest success, in ms. That covers the soak between most waves.
  */
 const MOVING_FOR_MS = 60 * MINUTE_MS;
 

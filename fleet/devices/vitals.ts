@@ -36,7 +36,7 @@ export function processNumber({ bootId, startedAt }: { readonly bootId: string; 
   return bootNumber(bootId + startedAt) >>> 2;
 }
 
-/** Hashes the boot ID. A rollout compares these hashes to detect a reboot during a device's soak (trial period). */
+/** Hashes the boot ID. A rollout compares these hashes to detect a reboot during a device's soak. */
 export function bootMark({ bootId }: { readonly bootId: string }): number {
   return bootNumber(bootId) >>> 2;
 }

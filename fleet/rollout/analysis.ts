@@ -232,7 +232,7 @@ function judgeSilence(
 
 /**
  * Returns a `BrakeApplied` problem, which stops the rollout, if the change has made too many installs fail. Canaries
- * that are still on trial are not counted, because a separate rule handles their failures.
+ * that are still in their soak are not counted, because a separate rule handles their failures.
  */
 function brakeProblem(
   changed: readonly Member[],

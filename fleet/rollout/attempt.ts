@@ -1,6 +1,6 @@
 /**
- * Judges one device's attempt to install a change. The attempt includes a trial period, the *soak*, during which the
- * device must run the change without a restart.
+ * Judges one device's attempt to install a change. The attempt includes a period, the *soak*, during which the device
+ * must run the change without a restart.
  *
  * @module
  */
@@ -20,7 +20,7 @@ export function overdueAfterMs(heartbeatIntervalMs: number): number {
 type Soak = NonNullable<Canary["soak"]>;
 
 /**
- * The result so far of one device's attempt to install a change and run it through its soak (trial period).
+ * The result so far of one device's attempt to install a change and run it through its soak.
  *
  * * `underWay`: there is no result yet.
  * * `paused`: the device is offline, or is failing during a general outage.
@@ -54,7 +54,7 @@ export interface SoakFacts {
 }
 
 /**
- * Judges a device's attempt to install a change, and updates its progress through the soak (trial period) that follows.
+ * Judges a device's attempt to install a change, and updates its progress through the soak that follows.
  *
  * @param stored The saved progress. Undefined if the soak has not begun
  */
@@ -119,8 +119,8 @@ function pauseSoak(soak: Soak, atMs: number): Soak {
 }
 
 /**
- * Updates a device's soak, the trial period during which the new process must run without restarting. Returns undefined
- * if the process has restarted.
+ * Updates a device's soak, the time during which the new process must run without restarting. Returns undefined if the
+ * process has restarted.
  *
  * A reboot makes the soak start over instead. So does a restart after a reboot, because containers take a while to come
  * back. An excused exit also makes it start over, but forgives no reboot or restart.

@@ -78,7 +78,7 @@ export interface RolloutFacts {
   /**
    * How long a device can go without a heartbeat before it is overdue, in ms: 1.5 heartbeat intervals. Uses include:
    * - Devices that fall silent within this time of each other might be victims of the same outage.
-   * - A deployment's default trial period (soak) is twice this time.
+   * - A deployment's default soak is twice this time.
    */
   readonly overdueMs: number;
   /**

@@ -121,7 +121,7 @@ export interface Target {
 
 export type Targets = ReadonlyMap<string, Target>;
 
-/** The agent process, or the set of containers, that must stay up throughout a device's soak (trial period). */
+/** The agent process, or the set of containers, that must stay up throughout a device's soak. */
 export interface Process {
   readonly id: number;
   readonly boot?: number | undefined;
@@ -129,7 +129,7 @@ export interface Process {
   readonly sinceMs: number;
   /**
    * Changes whenever a restart is ordered on purpose, for example by a retry or a reboot task. Such a restart does not
-   * count as a failure, but the soak (trial period) starts over.
+   * count as a failure, but the soak starts over.
    */
   readonly order?: string | undefined;
   /**

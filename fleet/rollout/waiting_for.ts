@@ -74,14 +74,14 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     if (target === undefined || !(isUnfinished(target) || target.stage === "done")) return [];
     const delay = obstacleOf(target, nowMs);
     if (delay !== undefined) return [{ id, ...delay }];
-    // Check whether the stored soak (trial period) is still running. A restart of the agent or containers under test
-    // ends the soak, but does not delete its record.
+    // Check whether the stored soak is still running. A restart of the agent or containers under test ends the soak,
+    // but does not delete its record.
     const soakFacts = { nowMs, soakMs: soakMsFor(record, id, soakMs) };
     const { result, soak } = judgeAttempt(target, soaks.get(id), soakFacts);
     const isSoaking = target.stage === "done" && result !== "restarted" && result !== "passed";
     if (!isSoaking || soak === undefined) return [];
-    // A soak (trial period) ends only when a heartbeat arrives after its time is up. An idle device on a metered link
-    // sends heartbeats rarely, so no end time is predicted for it.
+    // A soak ends only when a heartbeat arrives after its time is up. An idle device on a metered link sends heartbeats
+    // rarely, so no end time is predicted for it.
     return [{ id, reason: "Soak", untilMs: target.extraSilenceMs > 0 ? undefined : Date.parse(soak.since) + soakMs }];
   });
   const pauseEndsMs = cohorts.flatMap(({ passedAt }) => passedAt ? Date.parse(passedAt) + soakMs : []);
@@ -118,9 +118,9 @@ function groupDelays(delays: readonly Delay[], pauseEndsMs?: number): Awaited[] 
     const same = byReason.get(reason);
     if (same === undefined) return [];
     const times = same.flatMap(({ untilMs }) => untilMs ?? []);
-    // For devices in their soak (trial period), report the latest end time, because most of them must finish before the
-    // next wave. For other reasons report the earliest, because the rollout continues as soon as one device's window
-    // opens or one device comes back.
+    // For devices in their soak, report the latest end time, because most of them must finish before the next wave. For
+    // other reasons report the earliest, because the rollout continues as soon as one device's window opens or one
+    // device comes back.
     const pick = reason === "Soak" ? Math.max : Math.min;
     const until = times.length === 0 ? undefined : new Date(times.reduce((a, b) => pick(a, b))).toISOString();
     const names = same.reduce<string[]>((first, { id }) => withFirstName(first, id, AWAITED_NAMES_MAX), []);

@@ -34,9 +34,8 @@ export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | 
 }
 
 /**
- * Returns `WaveFailed` if too many of a wave's devices restarted during their soak (trial period). This applies even if
- * no device waits for a later wave. Otherwise a change that causes restarts would succeed in a fleet that fits into one
- * wave.
+ * Returns `WaveFailed` if too many of a wave's devices restarted during their soak. This applies even if no device
+ * waits for a later wave. Otherwise a change that causes restarts would succeed in a fleet that fits into one wave.
  */
 function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
   const restarted = wave.places.filter(({ result }) => result === "restarted" || result === "rebooted");

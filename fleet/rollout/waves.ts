@@ -104,8 +104,8 @@ function isOver(wave: Wave, facts: WaveFacts): boolean {
 }
 
 /**
- * Records when a wave succeeded, from the second wave on. Devices in those waves have no individual soak (trial
- * period). The whole wave is watched instead, starting at the recorded time.
+ * Records when a wave succeeded, from the second wave on. Devices in those waves have no individual soak. The whole
+ * wave is watched instead, starting at the recorded time.
  */
 function notePass(wave: Wave, facts: WaveFacts): Cohort[] {
   if (wave.number === 1 || wave.cohorts[0]?.passedAt !== undefined || !isOver(wave, facts)) return [];

@@ -199,7 +199,7 @@ function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs:
 
 /**
  * Decides whether a run that has just ended stops its schedule. It does if a canary began to change packages but never
- * passed its soak (trial period). Returns the new `stoppedBy`, or undefined. A deleted run counts as ended.
+ * passed its soak. Returns the new `stoppedBy`, or undefined. A deleted run counts as ended.
  */
 function newStop(before: Draft["lastRun"], run: Draft["lastRun"]): Draft["stoppedBy"] {
   if (run?.completedAt === undefined || run.unprovenCanary === undefined) return undefined;

@@ -56,8 +56,8 @@ export interface Activity {
   /** What the rollout waits for, while no device is installing the change. */
   readonly waitingFor?: readonly Awaited[] | undefined;
   /**
-   * The estimated finish time, based on recent progress and the remaining trial periods (soaks). Undefined if the
-   * activity is stopped, if it waits for devices or a change window, or if too few devices have finished recently.
+   * The estimated finish time, based on recent progress and the remaining soaks. Undefined if the activity is stopped,
+   * if it waits for devices or a change window, or if too few devices have finished recently.
    */
   readonly estimatedEnd: string | undefined;
   readonly progress: readonly ProgressPoint[];

@@ -38,8 +38,8 @@ type Verdicts<State extends string> = Readonly<Record<State, FindingCode | null>
 
 export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
   Complete: null,
-  // `Soaking` is the trial period. It ends by itself if devices keep sending heartbeats. If they go silent, the state
-  // becomes `Dying`, which is reported.
+  // `Soaking` ends by itself if devices keep sending heartbeats. If they go silent, the state becomes `Dying`, which is
+  // reported.
   Soaking: null,
   // Having no targets is normal for a release once a later release has taken over its devices.
   NoTargets: null,
@@ -64,8 +64,8 @@ export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> =
   Ready: null,
   // If a deployment stays `New`, a separate check warns that the operator is not running (`OperatorDown`).
   New: null,
-  // `Soaking` is the trial period. It ends by itself if devices keep sending heartbeats. If they go silent, the state
-  // becomes `Dying`, which is reported.
+  // `Soaking` ends by itself if devices keep sending heartbeats. If they go silent, the state becomes `Dying`, which is
+  // reported.
   Soaking: null,
   // If the canaries do not pass, the problem is reported as `DeploymentHeld`.
   Canaries: null,

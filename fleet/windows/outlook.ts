@@ -110,8 +110,8 @@ export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: Forecast
     const zones = Map.groupBy(members, (wait) => wait.window?.timeZone ?? "");
     const left = new Map(zones.entries().map(([zone, same]) => [zone, same.length]));
     while (left.size > 0) {
-      // When a wave is full, the next one begins `soakMs` later. That is the trial period of the first wave's devices,
-      // and also the length of the pause after each later wave.
+      // When a wave is full, the next one begins `soakMs` later. That is the soak of the first wave's devices, and also
+      // the length of the pause after each later wave.
       if (simulation.started >= simulation.size) {
         simulation.atMs += soakMs;
         simulation.size = simulation.size < WAVE_SIZE_MAX ? simulation.size * WAVE_GROWTH : Infinity;
@@ -140,9 +140,8 @@ export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: Forecast
     ? nowMs
     : Math.max(...simulations.map(({ simulation }) => simulation.atMs)) + soakMs;
   for (const { simulation, members } of simulations) {
-    // The other devices can start at `openedMs`, when the canaries have finished their soak (trial period). But
-    // `simulate` itself adds a soak after a full wave. If the canaries fill the first wave, subtract one soak so that
-    // it is not counted twice.
+    // The other devices can start at `openedMs`, when the canaries have finished their soak. But `simulate` itself adds
+    // a soak after a full wave. If the canaries fill the first wave, subtract one soak so that it is not counted twice.
     const isSoaked = canaries.length > 0 && simulation.started === FIRST_WAVE_SIZE;
     simulation.atMs = isSoaked ? openedMs - soakMs : openedMs;
     simulate(simulation, members.filter((wait) => !isFirst(wait)));

@@ -54,7 +54,7 @@ export interface RolloutSource {
   readonly stable: readonly StableVersion[];
   /**
    * Live details, such as the last heartbeat, keyed by device ID. They are read only for devices that are in their
-   * trial period (soak), or that a stuck wave is waiting for.
+   * soak, or that a stuck wave is waiting for.
    */
   readonly vitals: ReadonlyMap<string, Vitals>;
   /**

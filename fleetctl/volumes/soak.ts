@@ -1,6 +1,6 @@
 /**
- * Finds out whether a device is in its soak of a deployment: the trial period for which it must run a change. An export
- * must wait for that, because the time for which it stops the containers would count as time in which they ran well.
+ * Finds out whether a device is in its soak of a deployment: the time for which it must run a change. An export must
+ * wait for that, because the time for which it stops the containers would count as time in which they ran well.
  *
  * @module
  */

@@ -13,7 +13,7 @@ import type { FleetCache } from "../cache/fleet_cache.ts";
 
 /**
  * Corrects the times in a rollout's record after the NATS server's clock has jumped. Times that start a waiting period,
- * such as a soak (trial period), move with the clock, so that the period keeps its length.
+ * such as a soak, move with the clock, so that the period keeps its length.
  *
  * Times from which failures are counted, such as `proceededAt`, are reset to now if they lie in the future. Otherwise
  * the rollout would ignore failures until the clock had caught up.

@@ -106,7 +106,7 @@ export class Admin {
     const online = truth.targets(kind).filter(({ isOnline }) => isOnline);
     // An undo may pass a version that ran for days, if at least twice as many targets are online now as ran that version.
     // For example, one device runs a version for a week, and then a second device joins. The manual promises a choice only
-    // for a version that ran on over half of the online targets, because a version on fewer may be a mere trial.
+    // for a version that ran on over half of the online targets, because a version on fewer may be a mere experiment.
     if (served === undefined || 2 * served.devices <= online.length) return;
     assert(content >= served.content, `undo went to ${kind} ${content}, past ${served.content}, which had served`);
   }
