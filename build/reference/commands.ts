@@ -28,8 +28,8 @@ const optionsOf = (command: Command) => command.options.filter(({ hidden }) => !
 
 const upperCased = (placeholder: string) => placeholder.replaceAll(/[<>]/g, "").toUpperCase();
 
-/** Its choices vary by command, so the usage line lists them. */
-const isOutput = ({ long }: Option) => long === "--output";
+/** Whether an option chooses the output format. Its choices vary by command, so the usage line lists them. */
+const isFormat = ({ long, argChoices }: Option) => long === "--output" && argChoices !== undefined;
 
 /** An option with its value, as a usage line names it. */
 function optionTerm({ short, long, flags, argChoices }: Option): string {
@@ -57,7 +57,7 @@ function argumentTerms(command: Command): string[] {
 
 function section(command: Command, shared: ReadonlySet<string>): string {
   const path = pathOf(command).join(" ");
-  const isInUsage = (option: Option) => isOutput(option) || shared.has(optionItem(option));
+  const isInUsage = (option: Option) => isFormat(option) || shared.has(optionItem(option));
   const usage = [
     `fleetctl ${path}`,
     ...argumentTerms(command),
@@ -76,7 +76,7 @@ export function commandBlocks(): Record<string, string> {
   // No command runs, and building the tree reads only the version.
   addCommands(root, new CommandRunner({ version: "0.0.0" } as FleetctlWorld, () => ({ servers: [] })));
   const commands = leaves(root);
-  const uses = Map.groupBy(commands.flatMap(optionsOf).filter((option) => !isOutput(option)), optionItem);
+  const uses = Map.groupBy(commands.flatMap(optionsOf).filter((option) => !isFormat(option)), optionItem);
   const shared = new Set(uses.entries().filter(([, { length }]) => length >= SHARED_BY_MIN).map(([item]) => item));
   // `--version` is no option of a command: fleetctl refuses it after one.
   const connection = optionsOf(root).filter(({ long }) => long !== "--version");
