@@ -22,6 +22,11 @@ import { EXIT_ACTIVE, idleCommand } from "./idle.ts";
 
 /** Maximum size of a device's hold file, in bytes: the longest reason, with room for fields added later. */
 const HOLD_FILE_MAX_BYTES = 4_096;
+/**
+ * A hold that ends further ahead than this is ignored, in s: if it was set while the clock was years ahead, it would
+ * last for years. This is twice the maximum duration, to tolerate a clock that is now behind.
+ */
+export const HOLD_LEFT_MAX_S = 2 * DEVICE_HOLD_MAX_S;
 
 interface HoldContext {
   readonly fs: FileSystem;
@@ -45,9 +50,7 @@ export async function readHold({ clock, fs, log, paths }: HoldContext): Promise<
     if (bytes === null) return undefined;
     const hold = decodeBytes(deviceHold, bytes, HOLD_FILE_MAX_BYTES);
     const leftMs = Date.parse(hold.until) - clock.nowMs();
-    // Ignore a hold that expires too far in the future: if it was set while the clock was years ahead, it would last
-    // for years. The cutoff is twice the maximum duration, to tolerate a clock that is now behind.
-    return leftMs > 0 && leftMs <= 2 * DEVICE_HOLD_MAX_S * 1_000 ? hold : undefined;
+    return leftMs > 0 && leftMs <= HOLD_LEFT_MAX_S * 1_000 ? hold : undefined;
   } catch (error) {
     if (!isFleetError(error)) throw error;
     log.state("hold", "ignoring an unreadable hold", { path, error: errorText(error) }, "warn");
