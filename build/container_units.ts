@@ -9,7 +9,10 @@
  * @module
  */
 
-/** In `deploy/containers/`, and in `containers/` of a release. `install.sh` and `takeover.sh` know where each one goes. */
+/**
+ * In `deploy/containers/`, and in `containers/` of a release. `install.sh` and `takeover.sh` know where each one goes,
+ * and `takeover_script_test.ts` compares the three lists.
+ */
 export const CONTAINER_UNIT_FILES = [
   "allow-ping.sh",
   "configure-podman.sh",

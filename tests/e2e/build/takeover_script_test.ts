@@ -3,6 +3,7 @@ import { assertEquals, assertMatch } from "@std/assert";
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
+import { CONTAINER_UNIT_FILES } from "../../../build/container_units.ts";
 
 const ignore = !existsSync("/usr/bin/dpkg");
 const skipped = ignore ? " (skipped: needs dpkg)" : "";
@@ -55,23 +56,24 @@ function boot(fault = "", afterwards = "", before = ""): string {
   }
 }
 
-Deno.test(`a sound package takes over${skipped}`, { ignore }, () => {
-  assertEquals(boot().split("\n"), [
-    "1.1.0",
-    "etc/systemd/system/fleet-containers-stop.service",
-    "etc/systemd/system/user@.service.d/harmony-fleet.conf",
-    "etc/systemd/user-generators/harmony-fleet",
-    "etc/systemd/user/fleet-containers-cleanup.service",
-    "etc/systemd/user/fleet-containers-start.service",
-    "etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
-    "etc/systemd/user/podman.service.d/harmony-fleet.conf",
-    "usr/lib/harmony-fleet/allow-ping.sh",
-    "usr/lib/harmony-fleet/configure-podman.sh",
-    "usr/lib/harmony-fleet/filter-hosts.sh",
-    "usr/lib/harmony-fleet/health-check.sh",
-    "usr/lib/harmony-fleet/stop-containers.sh",
-    "usr/share/containers/oci/hooks.d/harmony-fleet.json",
-  ]);
+/** The installer's list of the containers' files, as pairs of a name in the release and a path without its first slash. */
+function installedFiles(): string[][] {
+  const script = '. deploy/installer/constants.sh; echo "$CONTAINER_UNITS"';
+  const list = execFileSync("sh", ["-euc", script], { cwd: REPOSITORY_ROOT, encoding: "utf8" });
+  return list.trim().split("\n").map((entry) => entry.split(":/"));
+}
+
+Deno.test("the installer puts exactly those files for containers in place that a release ships", () => {
+  assertEquals(installedFiles().map(([name]) => name).sort(), [...CONTAINER_UNIT_FILES].sort());
+});
+
+Deno.test(`a sound package takes over, and puts the containers' files where the installer does${skipped}`, {
+  ignore,
+}, () => {
+  const files = installedFiles();
+  const compare = files.map(([name, path]) => `cmp $package/${name} ${path} >&2`).join("\n");
+  const [version, ...paths] = boot("", compare).split("\n");
+  assertEquals([version, paths.sort()], ["1.1.0", files.map(([, path]) => path).sort()]);
 });
 
 Deno.test(`containers may ping as soon as a package has taken over${skipped}`, { ignore }, () => {
