@@ -12,7 +12,8 @@ import { ConfigError, readConfig } from "../../lib/config/read_config.ts";
 
 export const PERMISSIONS_FILE = "/etc/harmony-fleet/support.json";
 
-const permissionsFile = object({ exec: optional(flag), ports: optional(allowedPorts) });
+/** `build-settings.sh` makes the same checks without Deno, and a test compares the two. */
+export const permissionsFile = object({ exec: optional(flag), ports: optional(allowedPorts) });
 
 /**
  * Reads what the device below `root` allows. A missing or unusable file allows nothing. An unknown key makes the file

@@ -1,6 +1,7 @@
 /** Builds the example of a settings package, and installs it with the real dpkg into a temporary folder. */
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
-import { readPermissions } from "../../../agent/support/permissions_file.ts";
+import { permissionsFile, readPermissions } from "../../../agent/support/permissions_file.ts";
+import { schemaOf } from "../../../contracts/core/schema.ts";
 import { findProgram } from "../../../testing/find_program.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 import { CONFIG, DEBIAN_12, PIN, SOURCES, test, withWorkspace } from "./workspace.ts";
@@ -260,19 +261,22 @@ test("the build joins all dependencies in Pre-Depends, however the team has writ
 
 test("the build refuses exactly those support.json that the agent cannot use", async (space) => {
   const ports = (count: number) => JSON.stringify({ ports: Array.from({ length: count }, (_, index) => index + 1) });
+  const fields = Object.keys(schemaOf(permissionsFile).properties ?? {});
   const problems = {
     "{}": "",
     '{ "$schema": "s", "exec": false, "ports": [1, 65535] }': "",
     '{"ports":[]}': "",
+    '{ "ports": [22, 22] }': "",
     [ports(32)]: "",
     [ports(33)]: "ports must be a list of at most 32 numbers from 1 to 65535",
     '{ "ports": [0] }': "ports must be",
     '{ "ports": [65536] }': "ports must be",
     '{ "ports": ["22"] }': "ports must be",
     '{ "ports": 22 }': "ports must be",
+    '{ "ports": [22.5] }': "ports must be",
     '{ "exec": "true" }': "exec must be true or false",
     '{ "exec": true, "exec": false }': "exec appears twice",
-    '{ "port": [22] }': "it has the field port, but may have only exec and ports",
+    '{ "port": [22] }': `it has the field port, but may have only ${fields.join(" and ")}`,
     '{ "exec": true, }': "it is not a JSON object",
     "// why\n{}": "it is not a JSON object",
     "": "it is not a JSON object",
