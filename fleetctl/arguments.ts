@@ -4,7 +4,7 @@
  * @module
  */
 import { Argument, type Command, InvalidArgumentError, Option } from "commander";
-import { isFleetError } from "../contracts/core/errors.ts";
+import { errorText, isFleetError } from "../contracts/core/errors.ts";
 import { groupName, labels } from "../contracts/core/formats.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../contracts/resources/resource.ts";
 import { hostNameHint } from "../fleet/devices/listing/search.ts";
@@ -240,4 +240,15 @@ export function decodeArgument<T>(
 export function suggestion(given: string, known: readonly string[]): string {
   const nearest = nearestName(given, known);
   return nearest === undefined ? "" : `; did you mean ${nearest}?`;
+}
+
+/** Wraps a parser so that its error names the option. */
+export function asOption<T>(parse: (text: string) => T): (text: string) => T {
+  return (text) => {
+    try {
+      return parse(text);
+    } catch (error) {
+      throw new InvalidArgumentError(errorText(error));
+    }
+  };
 }

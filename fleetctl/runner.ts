@@ -11,17 +11,18 @@ import type { ChangeAuthor } from "../contracts/history/history_records.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import { storeName } from "../fleet/access/open_store.ts";
-import type { FleetAccess } from "../fleet/ports/fleet_access.ts";
+import type { Action as RecordedAction, FleetAccess } from "../fleet/ports/fleet_access.ts";
 import type { Forecast } from "../fleet/ports/forecast.ts";
 import { qualifiedName } from "../fleet/kinds/registry.ts";
 import { STAGED } from "../fleet/kinds/staged.ts";
 import { EMBEDDED_STORE, type OnMalformed, type StagedKind } from "../fleet/ports/resource_store.ts";
+import { recordingTasks, storeAction } from "../fleet/history/actions.ts";
 import { recordingStore } from "../fleet/history/changes.ts";
 import { DeviceRecorder } from "../fleet/history/device_recorder.ts";
 import { onAbort } from "../lib/async.ts";
 import type { BusCore } from "../lib/bus/messaging/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/transport/clear_login.ts";
-import { NatsBus } from "../lib/bus/client/nats_bus.ts";
+import { NatsBus, readBrokerTimeMs } from "../lib/bus/client/nats_bus.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { printable } from "../lib/printable.ts";
 import { fieldCheckingStore } from "./dropped_fields.ts";
@@ -34,6 +35,7 @@ import {
 } from "./connection/settings.ts";
 import { EXIT, type ExitCode } from "./errors.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "./manifest/read_manifest.ts";
+import { recordAction } from "./record_action.ts";
 import type { RawStdio } from "./render/raw_stdio.ts";
 import { note, type Terminal, withProgress } from "./render/terminal.ts";
 
@@ -153,6 +155,15 @@ export class CommandRunner {
     return { ...fleet, store, [Symbol.dispose]: () => fleet.store.close?.() };
   }
 
+  /** Records an action within {@link runOnServer}, without opening the resource store. A failure only warns. */
+  recordOn(core: BusCore, action: RecordedAction): Promise<void> {
+    const fleet: Pick<FleetAccess, "recordAction"> = {
+      recordAction: async (author, done) => storeAction(new NatsBus(core), author, done, await readBrokerTimeMs(core)),
+    };
+    const author = this.settings && this.author(this.settings);
+    return recordAction({ author, fleet, terminal: this.world.terminal }, action);
+  }
+
   /** Runs `work`. On an interrupt, abandons the work and throws the signal's reason. */
   async runInterruptibly<T>(work: () => Promise<T>): Promise<T> {
     const { signal, terminal } = this.world;
@@ -223,7 +234,8 @@ export class CommandRunner {
       };
       const author = this.author(settings);
       const recording = recordingStore({ ...fleet, store: this.#recordDevices(fleet, author) }, author, warn);
-      const store = fieldCheckingStore({ ...fleet, store: recording });
+      const withTasks = recordingTasks(recording, (action) => recordAction({ author, fleet, terminal }, action));
+      const store = fieldCheckingStore({ ...fleet, store: withTasks });
       this.exitCode = await command({
         fleet: { ...fleet, store },
         author,

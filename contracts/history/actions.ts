@@ -5,7 +5,7 @@
  * @module
  */
 import { type Decoded, integer, object, optional } from "../core/codec.ts";
-import { detail, instant, reason } from "../core/formats.ts";
+import { detail, instant, reason, uuid } from "../core/formats.ts";
 import { changeAuthor } from "./history_records.ts";
 
 /** The kinds of things whose changes are recorded as actions. */
@@ -18,6 +18,8 @@ export const actionRecord = object({
   /** The kind of the thing, such as `schedule`. Readers also show kinds that they do not know. */
   kind: detail,
   name: detail,
+  /** The UID of a created task run, which the operator's record of that run has too. */
+  uid: optional(uuid),
   /** What was done, such as `Created` or `Revoked`. */
   action: reason,
   /** The particulars for people, such as `for group shops`. */

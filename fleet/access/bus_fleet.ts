@@ -61,6 +61,7 @@ import {
   readTask,
   readTaskHistory,
 } from "./read_buckets.ts";
+import { readActs } from "./read_acts.ts";
 import { readImageGroups } from "./read_images.ts";
 import { readPackageVersions } from "./read_packages.ts";
 import { followDeploymentStatuses, readDeploymentStatuses } from "./read_statuses.ts";
@@ -204,6 +205,7 @@ export function busFleet(
     recordDeviceChanges: async (stamp, changes) =>
       await storeDeviceChanges(await bus.bucket(BUCKETS.taskHistory), stamp, changes),
     recordAction: (author, action) => storeAction(bus, author, action, brokerNowMs()),
+    acts: (sinceMs) => readActs(bus, sinceMs),
     deviceHistory: (deviceId) => orUnavailable(readDeviceHistory(listings, deviceId), { found: [], unreadable: [] }),
     restarts: (scope) => orUnavailable(readRestarts(listings, scope), { found: [], unreadable: [] }),
     ticks: (name) =>

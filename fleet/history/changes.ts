@@ -108,10 +108,7 @@ export function recordingStore(
     write: () => Promise<W>,
   ) {
     if (kind !== "AgentRelease" && kind !== "FleetDeployment") return await write();
-    const before = await store.get(kind, name).catch((error) => {
-      if (isFleetError(error, "E_STORE_MALFORMED")) return null;
-      throw error;
-    });
+    const before = await readableOrNull(store, kind, name);
     const written = await write();
     if (!written.ok) return written;
     const after = "resource" in written && written.resource.kind === kind ? written.resource : null;
@@ -126,6 +123,14 @@ export function recordingStore(
     return written;
   }
   return aroundWrites(store, recordWrite);
+}
+
+/** Reads a resource before a write, which may replace or delete an unreadable one. */
+export function readableOrNull<K extends ResourceKind>(store: ResourceStore, kind: K, name: string) {
+  return store.get(kind, name).catch((error) => {
+    if (isFleetError(error, "E_STORE_MALFORMED")) return null;
+    throw error;
+  });
 }
 
 /** The outcome of a write or a deletion. */
@@ -202,7 +207,7 @@ function sortChanges<S>(life: readonly AnyChange<S>[]): AnyChange<S>[] {
     .sort((a, b) => a.position - b.position).map(({ record }) => record);
 }
 
-function isDeletion({ spec, tooLarge, valueChange }: AnyChange): boolean {
+export function isDeletion({ spec, tooLarge, valueChange }: AnyChange): boolean {
   return spec === undefined && !tooLarge && valueChange === undefined;
 }
 

@@ -24,7 +24,7 @@ export function restartTargetText({ container, deployment }: RestartTarget): str
 }
 
 /** Names an author. The name is missing if `fleetctl` ran without `USER`, as in many containers. */
-export function authorText({ login, name }: RestartRecord["author"]): string | undefined {
+export function authorText({ login, name }: Partial<RestartRecord["author"]>): string | undefined {
   const loginText = login && `login ${login}`;
   return name === undefined ? loginText : withDetail(name, loginText);
 }

@@ -169,6 +169,21 @@ export interface Action {
   readonly action: string;
   /** The particulars for people. */
   readonly detail?: string | undefined;
+  /** The UID of a created task run. */
+  readonly uid?: string | undefined;
+}
+
+/** One thing that somebody has done, from any kind of record in the history. */
+export interface Act extends Omit<Action, "kind"> {
+  readonly at: string;
+  /** Absent if only the operator has seen the change. */
+  readonly author?: Partial<ChangeAuthor> | undefined;
+  /** `device`, `release`, `deployment`, or the kind of an {@link Action}. */
+  readonly kind: string;
+  /** The key of a device's changed label. */
+  readonly label?: string | undefined;
+  /** How a request to a device has ended. */
+  readonly outcome?: string | undefined;
 }
 
 /** What a device last published about itself. */
@@ -326,6 +341,12 @@ export interface FleetAccess {
   recordDeviceChanges(stamp: DeviceHistoryStamp, changes: readonly DeviceChange[]): Promise<void>;
   /** Records an action in the history, with the present time. It throws on failure. */
   recordAction(author: ChangeAuthor, action: Action): Promise<void>;
+  /**
+   * Reads all that people have done, without the workloads. It throws on failure.
+   *
+   * @param sinceMs Spares the download of earlier records. The result can still include some
+   */
+  acts(sinceMs?: number): Promise<History<Act>>;
   /** What people have done to a device, newest first, apart from {@link restarts}. */
   deviceHistory(deviceId: string): Promise<History<DeviceHistoryEntry>>;
   /** The restarts that people have asked for, newest first. */

@@ -12,11 +12,18 @@ import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/histo
 import { type KnownSecret, secretText } from "../../fleet/secrets/catalog.ts";
 import { withValue } from "../../fleet/secrets/secret_store.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { recordAction } from "../record_action.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 
 export function stampOf({ author, fleet }: CommandContext) {
   return defined({ setAt: new Date(fleet.nowMs()).toISOString(), author });
+}
+
+/** Records a change of a secret in the history, with only the secret's name and its group or device. */
+export function recordSecret({ device, group, name, type }: SecretRef, action: string, context: CommandContext) {
+  const detail = device === undefined ? `group ${group}` : `device ${device}`;
+  return recordAction(context, { kind: type === "login" ? "registry-login" : "secret", name, action, detail });
 }
 
 /**
@@ -68,6 +75,7 @@ export async function copySecretTo(secret: SecretRef, device: string, context: C
   if (latest === undefined) return;
   if (own.versions.length > 0) return await terminal.out(`${secretText(own)} unchanged\n`);
   await replace(await withNewValue(own, latest.value, context));
+  await recordSecret(own, "Set", context);
   await terminal.out(`${secretText(secret)} passed on to ${device}\n`);
 }
 
@@ -82,8 +90,10 @@ export function isExposed({ setAt }: { readonly setAt: string }, revokedAt: stri
  * Deletes the values of a secret that a revoked device could have read, including old values that an undo could
  * restore.
  */
-export async function dropExposed(ref: SecretRef, revokedAt: string, { fleet }: CommandContext): Promise<void> {
-  const { replace, secret } = await fleet.secrets.open(ref);
+export async function dropExposed(ref: SecretRef, revokedAt: string, context: CommandContext): Promise<void> {
+  const { replace, secret } = await context.fleet.secrets.open(ref);
   const versions = secret.versions.filter((version) => !isExposed(version, revokedAt));
-  if (versions.length < secret.versions.length) await replace({ ...secret, versions });
+  if (versions.length === secret.versions.length) return;
+  await replace({ ...secret, versions });
+  await recordSecret(ref, "ExposedValuesDeleted", context);
 }

@@ -99,6 +99,11 @@ export interface KvBucket {
    * function, so that the caller can keep the value.
    */
   withoutValues?(readAnnounced?: ReadAnnounced): KvBucket;
+  /**
+   * Returns a view whose snapshots skip what the broker received before a time, in ms since the epoch. It only saves a
+   * download, so a bucket need not offer this method.
+   */
+  since?(atMs: number): Pick<KvBucket, "snapshot">;
 }
 
 /**

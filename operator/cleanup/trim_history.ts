@@ -7,6 +7,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { READ_PREFIX } from "../../contracts/history/reads.ts";
 import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin/admin_bus.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { type ListedEntry, listEntries, purgeEntries } from "./entries.ts";
@@ -16,6 +17,11 @@ import { type ListedEntry, listEntries, purgeEntries } from "./entries.ts";
  * space to last a while.
  */
 export const HISTORY_TRIMMED_PERCENT = 60;
+/**
+ * The records of reads may keep this percentage of the capacity on top of that, so they take nothing from the other
+ * records. They also keep whatever the others do not need.
+ */
+const READS_PERCENT = 5;
 
 /**
  * Matches the keys that trimming never deletes. Operators use these keys for their heartbeat, to test the disk, and to
@@ -48,8 +54,24 @@ export async function trimHistory(context: Pick<OperatorContext, "bucket" | "spa
     entries.delete(entry.key);
     if (!NEVER_DROPPED.test(entry.key)) entries.set(entry.key, entry);
   });
+  const kindOf = ({ key }: ListedEntry) => key.startsWith(`${READ_PREFIX}.`) ? "reads" : "others";
+  const { others = [], reads = [] } = Object.groupBy(entries.values(), kindOf);
   const budgetBytes = maxBytes * HISTORY_TRIMMED_PERCENT / 100;
-  return await purgeEntries(space, BUCKETS.taskHistory, excess([...entries.values()], budgetBytes));
+  const readsBytes = Math.max(maxBytes * READS_PERCENT / 100, budgetBytes - sizeOf(others));
+  const dropped = [...excessReads(reads, readsBytes), ...excess(others, budgetBytes)];
+  return await purgeEntries(space, BUCKETS.taskHistory, dropped);
+}
+
+/** Selects the oldest reads of the callers that exceed an equal part of the budget, so that none evicts another's. */
+function excessReads(oldestFirst: readonly ListedEntry[], budgetBytes: number): ListedEntry[] {
+  const callers = [...Map.groupBy(oldestFirst, ({ key }) => key.split(".")[1]).values()]
+    .map((reads) => ({ reads, sizeBytes: sizeOf(reads) })).sort((a, b) => a.sizeBytes - b.sizeBytes);
+  let leftBytes = budgetBytes;
+  return callers.flatMap(({ reads, sizeBytes }, index) => {
+    const allowedBytes = Math.min(sizeBytes, leftBytes / (callers.length - index));
+    leftBytes -= allowedBytes;
+    return oldestBeyond(reads, allowedBytes);
+  });
 }
 
 /** Selects the oldest entries of each kind that exceed its part of the budget. */

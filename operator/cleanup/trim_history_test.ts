@@ -1,5 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { readKey } from "../../contracts/history/reads.ts";
 import { ago, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { trimHistory } from "./trim_history.ts";
 
@@ -20,4 +21,21 @@ Deno.test("a flood of labels pushes only older labels out of the history", async
   for (const key of others) assert(await history.get(key), key);
   const { found, unreadable } = await access.deviceHistory("d0");
   assertEquals([found[0]?.detail?.trim(), found.at(-1)?.action, unreadable], ["13999", "Exec", []]);
+});
+
+Deno.test("a flood of reads pushes out only the same caller's older reads", async () => {
+  const { bus } = await MemoryFleet.open();
+  const history = await bus.bucket(BUCKETS.taskHistory);
+  const keyOf = (name: string, deviceId: string) =>
+    readKey({ schema: 1, at: ago(0), author: { name, command: "dashboard" }, deviceId, what: "logs" });
+  // These take 59% of the bucket, and the flood another 30%.
+  const others = Array.from({ length: 99 }, (_, index) => `device.1.other.${index}`);
+  for (const key of [...others, keyOf("ada", "d0")]) await history.put(key, new Uint8Array(100_000));
+  const flood = Array.from({ length: 500 }, (_, index) => keyOf("robot", `d${index}`));
+  for (const key of flood) await history.put(key, new Uint8Array(10_000));
+
+  await trimHistory({ bucket: (name) => bus.bucket(name), space: bus.space });
+  for (const key of [...others, keyOf("ada", "d0"), keyOf("robot", "d499")]) assert(await history.get(key), key);
+  const { maxBytes, usedBytes } = await bus.space.usage(BUCKETS.taskHistory);
+  assert(usedBytes <= 0.65 * maxBytes);
 });

@@ -15,6 +15,8 @@ import {
   rolloutHistoryRecord,
   tickRecord,
 } from "../../contracts/history/history_records.ts";
+import { actionRecord } from "../../contracts/history/actions.ts";
+import { readRecord } from "../../contracts/history/reads.ts";
 import { deviceRecord } from "../../contracts/history/device_history.ts";
 import { storedDeploymentChange, workloadKey } from "../../contracts/history/history_workloads.ts";
 import { podmanV0 } from "../../contracts/containers/podman_workload.ts";
@@ -56,6 +58,8 @@ const HISTORY_DECODERS: Readonly<Record<string, Decoder<Record<string, unknown>>
   "deployment-values": deploymentChangeRecord,
   device: deviceRecord,
   tick: tickRecord,
+  action: actionRecord,
+  read: readRecord,
 };
 
 /** Who reads the documents of a bucket; resources have a reader of their own. */

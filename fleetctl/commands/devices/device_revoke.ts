@@ -16,6 +16,7 @@ import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { type KeyRecord, KEYS, REVOCATIONS, type Stored, tokenRefusal, TOKENS } from "../../../fleet/logins/records.ts";
 import { awaitEviction, liftRevocation, revokeDevice } from "../../../fleet/logins/revocations.ts";
+import type { ChangeAuthor } from "../../../contracts/history/history_records.ts";
 import { revokeToken } from "../../../fleet/logins/tokens.ts";
 import { EMBEDDED_STORE } from "../../../fleet/ports/resource_store.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
@@ -36,6 +37,7 @@ import { deletePassword } from "../../nats/devices/device_passwords.ts";
 import type { Folder } from "../../nats/folder/folder.ts";
 import { renderTable } from "../../render/table.ts";
 import { note, type Terminal, withProgress } from "../../render/terminal.ts";
+import { recordAction } from "../../record_action.ts";
 import type { CommandRunner } from "../../runner.ts";
 import { rotationAdvice } from "../../secrets/on_device.ts";
 import { folderOption } from "../nats/nats_init.ts";
@@ -61,6 +63,7 @@ interface RevokeOptions extends ChangeOptions, OutputOptions {
 }
 
 interface Context {
+  readonly author: ChangeAuthor;
   readonly fleet: FleetAccess;
   /**
    * The NATS bucket that stores device keys and revocations. Null if the server is not set up to enforce revocations.
@@ -118,7 +121,15 @@ function inContext(runner: CommandRunner, command: (context: Context) => Promise
       const problem = `the fleet is in ${store}, whose Devices stay as they are`;
       await note(terminal, `warning: ${problem}; --namespace selects the store`);
     }
-    runner.exitCode = await command({ fleet, keysOf, logins, settings, signal, terminal });
+    runner.exitCode = await command({
+      author: runner.author(settings),
+      fleet,
+      keysOf,
+      logins,
+      settings,
+      signal,
+      terminal,
+    });
   });
 }
 
@@ -180,7 +191,7 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
     await retire(name, isRecorded ? revocation : { ...revocation, revokedAt: undefined }, fleet);
   }
   const tokenIds = new Set(names.flatMap(keysOf).map(({ record }) => record.tokenId));
-  if (logins !== null) { for (const id of tokenIds) await offerTokenRevocation(logins, id, options, terminal); }
+  if (logins !== null) { for (const id of tokenIds) await offerTokenRevocation(logins, id, options, context); }
   return exitCode;
 }
 
@@ -215,13 +226,15 @@ async function offerTokenRevocation(
   logins: KvBucket,
   id: string,
   { yes }: ChangeOptions,
-  terminal: Terminal,
+  context: Context,
 ): Promise<void> {
+  const { terminal } = context;
   const token = (await TOKENS.get(logins, id))?.record;
   if (token === undefined || tokenRefusal(token, Date.now()) !== null) return;
   const risk = `token/${id} let it join, and may still be on its disk or image`;
   if (!yes && await askYesOrNo(`${risk}. Revoke that too? Devices that have joined are not affected.`, terminal)) {
     await revokeToken(logins, id, new Date().toISOString());
+    await recordAction(context, { kind: "token", name: id, action: "Revoked" });
     await terminal.out(`token/${id} revoked\n`);
   } else await note(terminal, `${risk}; to stop further joins: ${shell`fleetctl token revoke ${id}`}`);
 }

@@ -3,8 +3,7 @@
  *
  * @module
  */
-import { type Command, InvalidArgumentError, Option } from "commander";
-import { errorText } from "../../../contracts/core/errors.ts";
+import { type Command, Option } from "commander";
 import { HOST_LOGS } from "../../../contracts/containers/logs.ts";
 import type { RestartTarget } from "../../../contracts/history/restart.ts";
 import {
@@ -15,7 +14,7 @@ import {
   TAIL_DEFAULT,
 } from "../../../fleet/requests/log_options.ts";
 import { showLogs } from "../../../fleet/requests/show_logs.ts";
-import { idOrHostName } from "../../arguments.ts";
+import { asOption, idOrHostName } from "../../arguments.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandRunner } from "../../runner.ts";
 import { findLogSource, parseContainers } from "../device_lookup.ts";
@@ -82,15 +81,4 @@ export function addLogs(root: Command, runner: CommandRunner): void {
       });
     });
   });
-}
-
-/** Wraps a parser so that its error names the option. */
-function asOption<T>(parse: (text: string) => T): (text: string) => T {
-  return (text) => {
-    try {
-      return parse(text);
-    } catch (error) {
-      throw new InvalidArgumentError(errorText(error));
-    }
-  };
 }

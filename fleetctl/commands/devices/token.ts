@@ -16,7 +16,7 @@ import { FLEET_SIZE_MAX } from "../../../contracts/core/limits.ts";
 import { serverUrl } from "../../../contracts/devices/server_url.ts";
 import { API_PREFIX, keySubject, streamName } from "../../../contracts/subjects.ts";
 import type { Column } from "../../../fleet/display/blocks.ts";
-import { ageOf, counted, someNames } from "../../../fleet/display/format.ts";
+import { ageOf, counted, joined, someNames } from "../../../fleet/display/format.ts";
 import { labelPairs, type Labels } from "../../../fleet/resources/kind.ts";
 import {
   CALLOUT_FILTER,
@@ -180,7 +180,7 @@ export function addToken(root: Command, runner: CommandRunner): void {
   addChangeOptions(add("revoke", "stop any more devices from joining with a token")).argument("<ids...>", "token ids")
     .action((given: string[], options: ChangeOptions) => {
       const ids = parseTokenIds(given);
-      return runner.runOnServer(async (core) => revokeCommand(await openLoginsBucket(core), ids, options, runner));
+      return runner.runOnServer((core) => revokeCommand(core, ids, options, runner));
     });
   add("confirm", "trust tokens again after a restore").argument("[ids...]", "token ids")
     .option("--all", "confirm every unconfirmed token")
@@ -191,7 +191,8 @@ export function addToken(root: Command, runner: CommandRunner): void {
         const bucket = await openLoginsBucket(core);
         const unconfirmed = (await TOKENS.list(bucket)).flatMap(({ name, record }) => record.unconfirmed ? name : []);
         if (all && unconfirmed.length === 0) await note(runner.world.terminal, "no token is unconfirmed");
-        await changeTokens(bucket, all ? unconfirmed : ids, confirmToken, "confirmed", runner);
+        const confirm = recorded(core, runner, "Confirmed", confirmToken);
+        await changeTokens(bucket, all ? unconfirmed : ids, confirm, "confirmed", runner);
       });
     });
 }
@@ -239,6 +240,8 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
     await bucket.delete(TOKENS.key(id));
     throw error;
   }
+  const detail = joined([counted(uses, "device"), ...groups.map((group) => `group ${group}`)]);
+  await runner.recordOn(core, { kind: "token", name: id, action: "Created", detail });
   const created = `token/${id} created for ${counted(uses, "device")}\n`;
   await (out === "-" ? terminal.err(created) : terminal.out(created));
   if (await lacksCallout(core)) {
@@ -311,7 +314,7 @@ async function extendCommand(
     }
     return token;
   };
-  await changeTokens(await openLoginsBucket(core), ids, extend, "extended", runner);
+  await changeTokens(await openLoginsBucket(core), ids, recorded(core, runner, "Extended", extend), "extended", runner);
 }
 
 const STATES = { TokenRevoked: "Revoked", TokenExpired: "Expired", TokenUsedUp: "UsedUp" };
@@ -348,11 +351,12 @@ async function listCommand(
 }
 
 async function revokeCommand(
-  bucket: KvBucket,
+  core: BusCore,
   ids: readonly string[],
   options: ChangeOptions,
   runner: CommandRunner,
 ): Promise<void> {
+  const bucket = await openLoginsBucket(core);
   const read = async (bucket: KvBucket, id: string) => (await TOKENS.get(bucket, id))?.record ?? null;
   const found = await Promise.all(Array.from(new Set(ids), (id) => read(bucket, id)));
   const tokens = found.filter((token) => token !== null);
@@ -363,13 +367,26 @@ async function revokeCommand(
   const effect = `lock out up to ${counted(usesLeft + waiting.length, "device")} that could still join`;
   if (tokens.length > 0) await reviewConsequence({ action, effect }, options, runner.world.terminal);
   if (options.dryRun) return await changeTokens(bucket, ids, read, "would be revoked", runner);
-  await changeTokens(bucket, ids, (_, id) => revokeToken(bucket, id, new Date().toISOString()), "revoked", runner);
+  const revoke = recorded(core, runner, "Revoked", (_, id) => revokeToken(bucket, id, new Date().toISOString()));
+  await changeTokens(bucket, ids, revoke, "revoked", runner);
+}
+
+/** Changes a token, and returns it, or null if there is no such token. */
+type TokenChange = (bucket: KvBucket, id: string) => Promise<TokenRecord | null>;
+
+/** Makes a change of a token appear in the history. */
+function recorded(core: BusCore, runner: CommandRunner, action: string, change: TokenChange): TokenChange {
+  return async (bucket, id) => {
+    const token = await change(bucket, id);
+    if (token !== null) await runner.recordOn(core, { kind: "token", name: id, action });
+    return token;
+  };
 }
 
 async function changeTokens(
   bucket: KvBucket,
   ids: readonly string[],
-  change: (bucket: KvBucket, id: string) => Promise<TokenRecord | null>,
+  change: TokenChange,
   done: string,
   runner: CommandRunner,
 ): Promise<void> {

@@ -24,7 +24,7 @@ import { indentLines } from "../../render/description.ts";
 import { renderTable } from "../../render/table.ts";
 import { note, say, sayAside, withProgress } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { stampOf, withNewValue } from "../../secrets/own_secrets.ts";
+import { recordSecret, stampOf, withNewValue } from "../../secrets/own_secrets.ts";
 import { readValue, type ValueOptions } from "../../secrets/read_value.ts";
 import { delaysOf, type Preview, previewOf, readUsage, usersOf } from "../../secrets/usage.ts";
 import { secretChange } from "../../waiting/awaited_change.ts";
@@ -228,7 +228,7 @@ async function reportNotSet(ref: SecretRef, { terminal }: CommandContext): Promi
   return EXIT.notFound;
 }
 
-const DONE = { set: "set", undo: "undone", delete: "deleted" };
+const DONE = { set: "Set", undo: "Undone", delete: "Deleted" };
 
 /**
  * Shows the effect of changing a secret, and then stores the change. A script gets no confirmation prompt, but needs
@@ -271,7 +271,8 @@ async function review(
     marks.set(name, statusFingerprint(deployment?.status, ref));
   }
   await write(next);
-  await terminal.out(`${secretText(ref)} ${DONE[verb]}\n`);
+  await recordSecret(ref, DONE[verb], context);
+  await terminal.out(`${secretText(ref)} ${DONE[verb].toLowerCase()}\n`);
   return awaited === undefined ? EXIT.ok : await waitUntilReady(awaited.using, marks, next, options, context, signal);
 }
 

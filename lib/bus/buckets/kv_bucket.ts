@@ -102,6 +102,15 @@ export class NatsBucket implements KvBucket {
     return new NatsBucket(this.#core, this.name, { omitsValues: true, readAnnounced });
   }
 
+  since(sinceMs: number): Pick<KvBucket, "snapshot"> {
+    return {
+      snapshot: async (filter, onEntry, from = 0) => {
+        checkFilter(filter);
+        return await readSnapshot(this.#core, { ...this.#keyRange(filter), from, sinceMs }, onEntry);
+      },
+    };
+  }
+
   #keyRange(filter: string): KeyRange {
     return { bucket: this.name, filter, omitsValues: this.#readOptions.omitsValues };
   }

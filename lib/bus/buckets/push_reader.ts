@@ -59,6 +59,8 @@ export interface KeyRange {
   readonly filter: string;
   /** Whether the server sends each entry with an empty value. */
   readonly omitsValues: boolean;
+  /** Skips the entries that the server received before this time, unless the reader starts at a revision. */
+  readonly sinceMs?: number;
 }
 
 interface PushSource extends KeyRange {
@@ -117,7 +119,11 @@ export class PushReader {
     this.#consumer = newConsumerName(consumerNamePrefix);
     this.#inbox = createInbox(deliveryPrefix);
     this.#keyStart = keySubject(source.bucket, "").length;
-    const newestRevision = async () => (await readNewest(core, source.bucket, source.filter))?.revision ?? 0;
+    const newestRevision = async () => {
+      const newest = await readNewest(core, source.bucket, source.filter);
+      // An entry from before the start will never arrive.
+      return newest === null || newest.receivedAtMs <= (source.sinceMs ?? -1) ? 0 : newest.revision;
+    };
     this.#caughtUp = new CatchUpDetector(newestRevision, () => {
       this.#isListing = false;
       handlers.onCaughtUp();
@@ -134,7 +140,7 @@ export class PushReader {
   };
 
   async #create(timeoutMs: number): Promise<void> {
-    const { bucket, filter, from = 0, heartbeatMs, omitsValues } = this.#source;
+    const { bucket, filter, from = 0, heartbeatMs, omitsValues, sinceMs } = this.#source;
     const stream = streamName(bucket);
     const subject = keySubject(bucket, filter);
     const what = `read ${bucket}/${filter}`;
@@ -152,6 +158,8 @@ export class PushReader {
       deliver_subject: this.#inbox,
       ...(from > 0
         ? { deliver_policy: "by_start_sequence", opt_start_seq: from }
+        : sinceMs !== undefined
+        ? { deliver_policy: "by_start_time", opt_start_time: new Date(sinceMs).toISOString() }
         : { deliver_policy: isWhole ? "all" : "last_per_subject" }),
       ...!isWhole && { filter_subject: subject },
       ...omitsValues && { headers_only: true },
