@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
+import { BUCKET_SPECS, type BucketName, BUCKETS } from "../contracts/buckets.ts";
 import { BUILD_FORM, BUILD_VERSION } from "../contracts/core/build_info.ts";
 import { errorText, isFleetError } from "../contracts/core/errors.ts";
 import { OPERATOR_CAPABILITIES, OPERATOR_INFO_KEY, type OperatorInfo } from "../contracts/resources/operator_info.ts";
@@ -18,6 +18,7 @@ import { backoffMs, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
 import { BucketGroupSource, deviceSpecGroups } from "./cache/group_source.ts";
 import type { OperatorConfig } from "./config.ts";
+import { followAccessRules } from "./control_plane/access_rules.ts";
 import { type AlarmContext, ignoreOutage, maintainAlarm } from "./control_plane/alarms.ts";
 import {
   backupCheck,
@@ -143,6 +144,7 @@ async function startDuties(
   const { claim, cluster, config: { fleetSize, replicas }, log, monitor, observeOnRestoreHold = () => {} } = process;
   const alarms = alarmContextOf(bus, process);
   const hold = await retryUntilDone("reach JetStream", () => bus.restoreHold(), log, signal);
+  const followRules = () => followAccessRules(optionalBucket(bus, bus, BUCKETS.accessRules), alarms, log, signal);
   monitor.bus = hold === "none" ? undefined : bus;
   if (hold !== "none") {
     if (hold === "resuming") log.warn("pausing until 'fleetctl nats resume' has finished");
@@ -157,7 +159,11 @@ async function startDuties(
       waitOutRestoreHold(bus, hold, () => bus.ensureBuckets(BUCKET_SPECS, fleetSize, replicas), signal),
       maintainAlarm(alarms, "hold", () => ({ hold }), signal),
       ...hold === "restored"
-        ? [serve(bus, bus, observer, signal), followJoins(createJoins(bus, bus, undefined, log), alarms, signal)]
+        ? [
+          serve(bus, bus, observer, signal),
+          followJoins(createJoins(bus, bus, undefined, log), alarms, signal),
+          followRules(),
+        ]
         : [],
     ];
   }
@@ -167,7 +173,7 @@ async function startDuties(
   const role = await retryUntilDone("create the buckets", () => takeRole(bus, admin, store, claim), log, signal);
   const outdated = waitUntilOutdated(async () => await isRestored() || await role.isOutdated(), signal);
   if (role.standby === undefined) {
-    return [outdated, ...checkServers(alarms, bus, process, signal), serve(bus, admin, process, signal)];
+    return [outdated, ...checkServers(alarms, bus, process, signal), followRules(), serve(bus, admin, process, signal)];
   }
   monitor.bus = bus;
   log.warn(`standing by: ${role.standby.reason}`, { remedy: role.standby.remedy });
@@ -255,13 +261,14 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
   log.info("operator stopped");
 }
 
+/** Opens a bucket. If it is known to be unavailable, that fails without asking NATS, which logs each denied request. */
+function optionalBucket(bus: Bus, admin: BusAdmin, name: BucketName) {
+  return () =>
+    admin.unavailable?.has(name) ? Promise.reject(busError("E_BUS_NO_BUCKET", `Cannot use ${name}`)) : bus.bucket(name);
+}
+
 function createJoins(bus: Bus, admin: BusAdmin, store: ResourceStore | undefined, log: Logger): Joins {
-  // If the logins bucket is known to be unavailable, fail without asking NATS, which logs each request that it denies.
-  const bucket = () =>
-    admin.unavailable?.has(BUCKETS.logins)
-      ? Promise.reject(busError("E_BUS_NO_BUCKET", `Cannot use ${BUCKETS.logins}`))
-      : bus.bucket(BUCKETS.logins);
-  return new Joins({ bucket, store, clock: systemClock, log });
+  return new Joins({ bucket: optionalBucket(bus, admin, BUCKETS.logins), store, clock: systemClock, log });
 }
 
 async function followJoins(joins: Joins, alarms: AlarmContext, signal: AbortSignal): Promise<void> {

@@ -461,7 +461,7 @@ groups:
       - alert: HarmonyFleetControlPlaneUnhealthy
         expr: |
           max by (job, finding) (
-            harmony_fleet_control_plane_finding{finding=~"BucketsUnavailable|DevicesWaiting|HeartbeatsInMemory|JoinsRefused|TokensUnconfirmed"}
+            harmony_fleet_control_plane_finding{finding=~"AccessSuspended|ApiTokenExpired|ApiTokenExpires|BucketsUnavailable|DevicesWaiting|HeartbeatsInMemory|JoinsRefused|TokensUnconfirmed"}
           )
         for: 1h
         keep_firing_for: 5m

@@ -45,6 +45,9 @@ const refusingToken = object({
 });
 export type RefusingToken = Decoded<typeof refusingToken>;
 
+/** The names of programs whose tokens expire, and the earliest expiry. */
+const expiringTokens = object({ count: integer(1), names: list(shortText, ALARM_NAMES_MAX), firstAt: instant });
+
 const SHAPES = {
   /**
    * `fleet-operator` has stopped writing, because a backup is being or has been restored. It stays stopped until a user
@@ -66,6 +69,8 @@ const SHAPES = {
     /** The join tokens that are turning away the most devices. */
     refusing: optional(list(refusingToken, ALARM_NAMES_MAX)),
   }),
+  /** Access rules that are suspended, or whose API tokens expire soon or have expired. */
+  access: object({ suspended: missing, expiring: optional(expiringTokens), expired: optional(expiringTokens) }),
   /**
    * No auth callout (the service that checks device logins) is sending heartbeats. `lastSeenAt` is absent if none ever
    * has.

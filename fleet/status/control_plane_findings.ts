@@ -9,6 +9,7 @@ import type { ControlPlane, Missing } from "../ports/alarms.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice/advice.ts";
 import { age, counted, joined, partialList } from "../display/format.ts";
 import { type Finding, instantOf } from "./finding.ts";
+import { accessFindings } from "./access_findings.ts";
 import { joinFindings } from "./join_findings.ts";
 
 /**
@@ -46,6 +47,7 @@ export function withControlPlane(others: readonly Finding[], plane: ControlPlane
     ...lostStoreFindings(loss),
     ...servers,
     ...joinFindings(plane),
+    ...accessFindings(plane, nowMs),
     ...others.filter(({ code }) => !isExplained || !SYMPTOMS.has(code)),
   ];
 }

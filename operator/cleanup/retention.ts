@@ -104,6 +104,7 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     { bucket: BUCKETS.deviceSecrets },
     { bucket: BUCKETS.logins, keepsMarkers: true },
     { bucket: BUCKETS.settings, keepsMarkers: true },
+    { bucket: BUCKETS.accessRules, keepsMarkers: true },
     { bucket: BUCKETS.devicePackages, makeRoom: () => purgeOrphanedPackageLists(context) },
     // The operator would create a Device for a returned document.
     { bucket: BUCKETS.deviceInfo, keepsMarkers: true },

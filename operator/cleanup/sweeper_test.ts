@@ -24,6 +24,7 @@ const KEEPING: BucketName[] = [
   BUCKETS.secrets,
   BUCKETS.logins,
   BUCKETS.settings,
+  BUCKETS.accessRules,
 ];
 const ENTRY = { name: "web", receivedAtMs: 0, revision: 1 };
 const REPORT = { name: "db", phase: "ready", receivedAtMs: 0, revision: 1 } as const;

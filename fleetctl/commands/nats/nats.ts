@@ -17,6 +17,7 @@ import { certificateExpiryMs } from "../../../lib/bus/admin/server_certificate.t
 import { withDeadline } from "../../../lib/deadline.ts";
 import { printable } from "../../../lib/printable.ts";
 import { inputError } from "../../../lib/program.ts";
+import { reportSuspension } from "../../changes/access_history.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence, willAsk } from "../../changes/question.ts";
 import { parseServers } from "../../connection/settings.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
@@ -59,7 +60,6 @@ After the server has gone back to a snapshot of its disk, apply your current man
 The operators may keep running.`;
 
 export function addNats(root: Command, runner: CommandRunner): void {
-  const { terminal } = runner.world;
   const nats = root.command("nats").description("configure, check, back up and restore the NATS servers")
     .addHelpText("after", INIT_HELP);
   addInit(nats, runner);
@@ -74,7 +74,7 @@ export function addNats(root: Command, runner: CommandRunner): void {
     .option("--with-intents", "also restore upgrade orders (intents) and desired state; devices act on them at once")
     .addHelpText("after", BACKUP_HELP)
     .action((folder, options) =>
-      runner.runOnServer((core) => restoreCommand(core, new Folder(folder), options, terminal))
+      runner.runOnServer((core) => restoreCommand(core, new Folder(folder), options, runner))
     );
   addChangeOptions(
     nats.command("resume").description("take up work again after a restore, or after going back to a snapshot"),
@@ -112,8 +112,9 @@ async function restoreCommand(
   core: BusCore,
   folder: Folder,
   options: RestoreOptions & ChangeOptions & { readonly force?: boolean },
-  terminal: Terminal,
+  runner: CommandRunner,
 ): Promise<void> {
+  const { terminal } = runner.world;
   const warn = (text: string) => note(terminal, `warning: ${text}`);
   // This server has its own keys, so damaged keys must not keep it from getting its data back.
   const keysProblem = await findKeysProblem(folder);
@@ -139,6 +140,7 @@ async function restoreCommand(
       onProgress,
       warn: (text) => aside(() => warn(text)),
     }));
+  await reportSuspension(core, runner);
   await terminal.out(`Restored the backup of ${createdAt}. Next:
   1. Restart NATS, so that devices report their current state, and start the operator.
   2. Read what it would write, and correct the resources that have changed since the backup.

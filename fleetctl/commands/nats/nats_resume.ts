@@ -6,6 +6,7 @@
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";
+import { counted } from "../../../fleet/display/format.ts";
 import { NatsBucketSpace } from "../../../lib/bus/admin/bucket_space.ts";
 import {
   endRestoreHold,
@@ -16,11 +17,13 @@ import {
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { systemClock } from "../../../lib/deadline.ts";
+import { reportSuspension } from "../../changes/access_history.ts";
 import { readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
 import type { ChangeOptions } from "../../changes/question.ts";
 import { deletedNames, type Handover, previewTakeover, reviewTakeover } from "../../changes/takeover_review.ts";
 import { isWatched, requireWholeData } from "../../nats/backup/backup.ts";
 import { emptyFollowedBuckets, readRewindReportTime, releaseFleet, tasksToStop } from "../../nats/backup/resume.ts";
+import { readRules, suspendRules } from "../../nats/backup/suspended_rules.ts";
 import { note, withProgress } from "../../render/terminal.ts";
 import { type CommandRunner, requireActiveStore } from "../../runner.ts";
 
@@ -47,15 +50,22 @@ export async function resumeCommand(core: BusCore, options: ChangeOptions, runne
   await reviewTakeover("Resume", options, terminal, async () => {
     const { lines, total } = await preview(core, forgotten, runner);
     const doubt = `${NO_REPORT}; if it has, the effect on offline devices and agents older than 0.6.0 is unknown`;
-    return { total, lines: seemsHealthy ? [...lines, doubt] : lines };
+    const active = isAfterSnapshot ? (await readRules(core)).filter(({ state }) => state === "active").length : 0;
+    const suspension = `suspend ${counted(active, "access rule")} until 'fleetctl access confirm'`;
+    return { total, lines: [...lines, ...active > 0 ? [suspension] : [], ...seemsHealthy ? [doubt] : []] };
   });
   if (options.dryRun) {
     return await terminal.out(`${isAfterSnapshot ? "Nothing has changed" : "The restore hold stays"} (dry run)\n`);
   }
-  if (isAfterSnapshot) await emptyUnderHold(core, runner);
+  const warn = (text: string) => note(terminal, `warning: ${text}`);
+  if (isAfterSnapshot) {
+    // This comes first, because a token that the snapshot has brought back works until then.
+    await suspendRules(core, [], warn);
+    await reportSuspension(core, runner);
+    await emptyUnderHold(core, runner);
+  }
   const heldSince = await restoreHoldSince(core);
   if (heldSince === undefined) throw stateError("Cannot resume: somebody else has just ended the hold; run this again");
-  const warn = (text: string) => note(terminal, `warning: ${text}`);
   await releaseFleet(new NatsBus(core), { heldSince, isAfterSnapshot, warn });
   await endRestoreHold(core);
   await terminal.out("The operators resume within seconds\n");

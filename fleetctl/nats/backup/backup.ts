@@ -37,6 +37,7 @@ import { requireOwnPath } from "./backup_folder.ts";
 import type { Folder } from "../folder/folder.ts";
 import { holdWithLockouts, secureLogins } from "./kept_lockouts.ts";
 import { findFormatProblem, rehearse, type RestoredStream } from "./rehearsal.ts";
+import { suspendRules } from "./suspended_rules.ts";
 
 export const MANIFEST_FILE = "backup.json";
 
@@ -245,7 +246,14 @@ export async function restore(
       : () => chunksOf(folder, name),
     filledWhen: sha256 === undefined ? "devices report" : "the operators resume",
   }));
-  const replaced = await bucketsToDelete(core, options);
+  const hasRules = streams.some(({ bucket }) => bucket === BUCKETS.accessRules);
+  const findReplaced = async () => {
+    const found = await bucketsToDelete(core, options);
+    // A backup from before access rules has no bucket to put the current rules into, so their bucket stays.
+    if (!hasRules && found.get(BUCKETS.accessRules)?.state.messages) found.delete(BUCKETS.accessRules);
+    return found;
+  };
+  const replaced = await findReplaced();
   await requireNobodyWatching(core);
   await using rehearsal = await rehearse(core, streams, [...replaced.values()], {
     replicas,
@@ -256,7 +264,7 @@ export async function restore(
     await warn("restoring without a rehearsal, because this login may not use streams named FLEET_RESTORE_TRIAL_…");
   }
   // Repeat these two checks, because an operator process might have started during the rehearsal.
-  const existing = await bucketsToDelete(core, options);
+  const existing = await findReplaced();
   await requireNobodyWatching(core);
   const lockouts = await holdWithLockouts(core, replicas, warn);
   for (const name of existing.keys()) {
@@ -264,7 +272,10 @@ export async function restore(
   }
   // The logins come first, in case the hold could not store the lockouts.
   const logins = streams.filter(({ bucket }) => bucket === BUCKETS.logins);
-  for (const stream of new Set([...logins, ...streams])) {
+  // The access rules follow, so that they are suspended before a dashboard could find any device to show.
+  const rules = streams.filter(({ bucket }) => bucket === BUCKETS.accessRules);
+  if (!hasRules) await suspendRules(core, lockouts.rules ?? [], warn);
+  for (const stream of new Set([...logins, ...rules, ...streams])) {
     const { archive, bucket, config, filledWhen } = stream;
     let outcome = `empty until ${filledWhen}`;
     if (archive === undefined) {
@@ -273,6 +284,7 @@ export async function restore(
       outcome = entryCountText(await restoreArchive(core, stream, archive(), reports));
     }
     if (bucket === BUCKETS.logins) await secureLogins(core, lockouts, warn);
+    if (bucket === BUCKETS.accessRules) await suspendRules(core, lockouts.rules ?? [], warn);
     await onBucket(bucket, outcome);
   }
   const { revoked } = lockouts;

@@ -1,13 +1,15 @@
 /**
- * Carries the records that lock devices out through a restore: revocations, and keys that have been replaced.
+ * Carries the records that lock devices out through a restore: revocations, and keys that have been replaced. The
+ * access rules come along, because a person whose rule is forgotten may see more than before.
  *
  * A restore keeps the current lockouts, even those made after the backup. Otherwise it could readmit a stolen device.
  * Keeping an unwanted lockout does less harm, because a user can lift it by hand.
  *
  * @module
  */
+import { accessRule, accessRuleKey } from "../../../contracts/access/access_rule.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { type Decoded, integer, list, object } from "../../../contracts/core/codec.ts";
+import { type Decoded, integer, list, object, optional } from "../../../contracts/core/codec.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { shortText } from "../../../contracts/core/formats.ts";
 import { streamName } from "../../../contracts/subjects.ts";
@@ -25,10 +27,12 @@ import { readStreamFacts } from "../../../lib/bus/admin/stream_archive.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import type { KvBucket } from "../../../lib/bus/port.ts";
+import { readRules } from "./suspended_rules.ts";
 
 const lockouts = object({
   revoked: list(object({ name: shortText, record: revocationRecord, revision: integer(0) }), Infinity),
   keys: list(object({ name: shortText, record: keyRecord, revision: integer(0) }), Infinity),
+  rules: optional(list(accessRule, Infinity)),
 });
 type Lockouts = Decoded<typeof lockouts>;
 type Warn = (text: string) => Promise<void>;
@@ -63,6 +67,7 @@ export async function holdWithLockouts(core: BusCore, replicas: number, warn: Wa
   }
   await setRestoreHold(core, "restoring", replicas);
   const current = await orWarn(() => readLockouts(core), forgotten) ?? { keys: [], revoked: [] };
+  const rules = await orWarn(() => readRules(core), "access rules since the backup will be forgotten") ?? [];
   await orWarn(async () => {
     // The notes of a finished restore are out of date, because a user may have lifted a revocation since.
     if (earlierHold === "restored") await clearHoldNotes(core);
@@ -70,9 +75,18 @@ export async function holdWithLockouts(core: BusCore, replicas: number, warn: Wa
       const end = from + NOTE_RECORDS_MAX;
       await addHoldNote(core, { keys: current.keys.slice(from, end), revoked: current.revoked.slice(from, end) });
     }
+    for (let from = 0; from < rules.length; from += NOTE_RECORDS_MAX) {
+      await addHoldNote(core, { keys: [], revoked: [], rules: rules.slice(from, from + NOTE_RECORDS_MAX) });
+    }
   }, "if this restore is interrupted, it forgets the revocations since the backup");
   const all = [...stored ?? [], current];
-  return { keys: distinct(all.flatMap(({ keys }) => keys)), revoked: distinct(all.flatMap(({ revoked }) => revoked)) };
+  // The earliest note of a rule wins, because after an interrupted restore the bucket may have the backup's rule.
+  const allRules = [...(stored ?? []).flatMap((note) => note.rules ?? []), ...rules].reverse();
+  return {
+    keys: distinct(all.flatMap(({ keys }) => keys)),
+    revoked: distinct(all.flatMap(({ revoked }) => revoked)),
+    rules: [...new Map(allRules.map((rule) => [accessRuleKey(rule.name), rule])).values()],
+  };
 }
 
 function distinct<T extends { readonly name: string }>(records: readonly T[]): T[] {

@@ -36,6 +36,7 @@ export const AUTHORITY = { cert: "ca/cert.pem", key: "ca/key.pem" };
 export const seedFile = (kind: CalloutKeyKind) => `callout/${kind}.seed`;
 const REGISTRY_PASSWORD = "callout/registry-password";
 const EVICTOR_PASSWORD = "callout/evictor-password";
+const DASHBOARD_SETTINGS = "dashboard/dashboard.json";
 const HELP_DESK_PASSWORD = "dashboard/help-desk-password";
 const PROXY_SECRET = "dashboard/proxy-secret";
 export const RECEIPT_KEY = "callout/receipt.key";
@@ -236,6 +237,11 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
       system: additionalLogin(EVICTOR_USER, EVICTOR_PASSWORD),
       receiptKeyFile: installedPath(RECEIPT_KEY),
     });
+  }
+  if (!plan.helpDesk && fieldsOf(DASHBOARD_SETTINGS)?.requireAccessRules === true) {
+    const why =
+      "requireAccessRules needs the help desk; give --help-desk, or remove the setting, which opens all pages";
+    throw folder.unusableError(DASHBOARD_SETTINGS, why);
   }
   forService("dashboard", { helpDesk: prepareHelpDesk(folder, plan) });
   forFleetctl("dashboard", USERS.dashboard);

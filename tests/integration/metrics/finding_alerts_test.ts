@@ -36,6 +36,9 @@ const FINDINGS_OF_ALERT = {
     "WindowProblem",
   ],
   ControlPlaneUnhealthy: [
+    "AccessSuspended",
+    "ApiTokenExpired",
+    "ApiTokenExpires",
     "BucketsUnavailable",
     "DevicesWaiting",
     "HeartbeatsInMemory",
