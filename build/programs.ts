@@ -27,14 +27,14 @@ const PROXY_VARIABLES = "https_proxy,HTTPS_PROXY,all_proxy,ALL_PROXY,no_proxy,NO
  * sockets, and starts four programs. Names of variables are listed, since the environment may hold secrets of others.
  * HOME leads to the registry logins and certificates of its Podman. The uptime shows whether a reboot task is still needed.
  * A process's priority shows whether a container is alive, and systemctl freezes containers on a full disk.
- * findmnt shows whether a container has missed a disk that was mounted late.
+ * findmnt shows whether a container has missed a disk that was mounted late. `fleetctl top` shows the load.
  */
 const AGENT_PERMISSIONS = [
   "--allow-read",
   "--allow-write",
   "--allow-net",
   `--allow-env=NOTIFY_SOCKET,WATCHDOG_USEC,WATCHDOG_PID,FLEET_AGENT_STARTS,FLEET_AGENT_BOOT_ID,DENO_USR2_MEMORY_TRIM,HOME,SSL_CERT_FILE,SSL_CERT_DIR,${PROXY_VARIABLES}`,
-  "--allow-sys=statfs,uid,osUptime,getPriority",
+  "--allow-sys=statfs,uid,osUptime,getPriority,loadavg",
   "--allow-run=/bin/uname,/bin/sync,/bin/systemctl,/bin/findmnt",
 ];
 

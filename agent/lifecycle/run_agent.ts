@@ -97,7 +97,8 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
         visible = started;
         loops.start(started.heartbeats);
         loops.start(started.guard);
-        // Logs and support are served before READY, because an administrator needs them to see why a start is stuck.
+        // These are served before READY, because an administrator needs them to see why a start is stuck.
+        loops.start({ run: (ending) => started.serveUsage(ending) });
         loops.start({ run: async (ending) => await ports.logs?.serve(started.bus, ending) });
         const transfers = started.workloads?.transfers;
         loops.start({ run: async (ending) => await ports.supportService?.serve(started.bus, ending, transfers) });

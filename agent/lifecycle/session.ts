@@ -43,6 +43,8 @@ import { SystemUpgrades } from "../upgrade/system_upgrades.ts";
 import { type UpdaterClient, UpdaterMonitor } from "../upgrade/updater_client.ts";
 import type { SupportService } from "../support/support_service.ts";
 import { readUptimeMs } from "../upgrade/uptime.ts";
+import { measureUsage } from "../usage/measure_usage.ts";
+import { serveUsage } from "../usage/usage_service.ts";
 import { viewsWithoutEngine } from "../workloads/report/deployment_view.ts";
 import { type DesiredState, NO_DESIRED_STATE } from "../workloads/desired_state.ts";
 import { DesiredStateFollower } from "../workloads/desired/desired_state_follower.ts";
@@ -307,6 +309,14 @@ export class Session {
     } finally {
       this.#isForwardingFirst = false;
     }
+  }
+
+  /** Answers requests for the device's usage until the signal aborts. */
+  serveUsage(signal: AbortSignal): Promise<void> {
+    const { bus, config: { deviceId, root }, ports } = this.#options;
+    const measure = (ending: AbortSignal) =>
+      measureUsage({ ...ports, deviceId, root, memoryTotalBytes: this.updater.inventory?.memoryBytes }, ending);
+    return serveUsage({ deviceId, bus, measure, clock: ports.clock, log: ports.log }, signal);
   }
 
   /** Hashes the running binary for the device info: a version number alone does not identify a build. */

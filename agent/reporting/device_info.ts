@@ -209,6 +209,7 @@ export class DeviceInfoPublisher {
       ...this.#options.servesLogs ? { hostLogs: true } : {},
       restart: optional.workloads?.enabled ?? false,
       ...optional.workloads?.enabled ? { recreate: true } : {},
+      usage: true,
       bootId: facts.bootId,
       startedAt: this.#startedAt,
       updatedAt,

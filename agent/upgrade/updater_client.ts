@@ -31,6 +31,12 @@ export interface UpdaterClient {
   /** The memory and temperature readings that came with the last {@link status}. Undefined with an older updater. */
   readonly machine?: MachineReadings | undefined;
   /**
+   * Has the updater read the machine now. Unlike {@link status}, this does not affect {@link untilChange}.
+   *
+   * @throws {FleetError} if the updater is unreachable
+   */
+  readMachine?(timeoutMs: number, signal: AbortSignal): Promise<MachineReadings | undefined>;
+  /**
    * Reads the updater's state.
    *
    * @throws {FleetError} transient if the updater is unreachable or refuses; `E_DECODE` if the response is invalid
@@ -89,6 +95,10 @@ export function updaterClient(exchange: Exchange, agentVersion?: string): Update
   return {
     get machine() {
       return machine;
+    },
+    async readMachine(timeoutMs, signal) {
+      const answer = await exchange({ protocol: UPDATER_PROTOCOL, request: "status" }, timeoutMs, signal);
+      return machineResponse(answer, "").machine;
     },
     async status(timeoutMs, signal) {
       const answer = await exchange({ protocol: UPDATER_PROTOCOL, request: "status" }, timeoutMs, signal);

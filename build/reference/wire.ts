@@ -14,6 +14,7 @@ import { inventory } from "../../contracts/devices/inventory.ts";
 import { packageList, packageListDigest } from "../../contracts/devices/package_list.ts";
 import { resumeMark } from "../../contracts/devices/resume_mark.ts";
 import { serverMove } from "../../contracts/devices/server_move.ts";
+import { usageAnswer } from "../../contracts/devices/usage.ts";
 import { restartAnswer, restartRequest } from "../../contracts/history/restart.ts";
 import { joinFile } from "../../contracts/membership/joining.ts";
 import * as upgrades from "../../contracts/releases/agent_upgrade.ts";
@@ -53,6 +54,7 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   LogAnswer: logAnswer,
   RestartRequest: restartRequest,
   RestartAnswer: restartAnswer,
+  UsageAnswer: usageAnswer,
   SupportRequest: supportRequest,
   VolumeReport: volumeReport,
   ArchiveIndex: archiveIndex,

@@ -33,6 +33,7 @@ pure("a device info validates every field", () => {
     logs: true,
     hostLogs: true,
     recreate: true,
+    usage: true,
     restart: true,
     support: { exec: false, ports: [22], problem: "it is not JSON" },
     serverMove: 1,

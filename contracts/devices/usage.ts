@@ -23,7 +23,7 @@ const containerUsage = object({
   deployment: described("The deployment that it belongs to.", resourceName),
   name: described("Its name in the deployment.", containerName),
   cpuMillicores: amount("The CPU time that it used while the device measured. 1000 is one whole core."),
-  memoryBytes: amount("The memory that it uses."),
+  memoryBytes: amount("The memory that it uses, without cached files."),
   memoryLimitBytes: amount("Its memory limit, if it has one."),
 });
 /** What one container uses right now. */

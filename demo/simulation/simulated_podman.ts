@@ -5,6 +5,8 @@
  *
  * @module
  */
+import type { EngineContainer } from "../../agent/podman/port.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
 import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
 
 const LOG_LINES = {
@@ -20,6 +22,13 @@ export async function writeContainerLogs(directory: string, at: Date): Promise<v
 }
 
 export class SimulatedPodman extends FakeEngine {
+  /** A container's name decides its share of a core, 0.5 to 10%, and its memory, 16 to 143 MiB. */
+  override countersOf = ({ name }: EngineContainer) => {
+    const seed = Number.parseInt(sha256Hex(name).slice(0, 4), 16);
+    const atMs = Date.now();
+    return { cpu: { usedMs: atMs * (5 + seed % 96) / 1_000, atMs }, memoryBytes: (16 + seed % 128) * 1_048_576 };
+  };
+
   override pull(image: string, signal: AbortSignal): Promise<string> {
     if (!image.endsWith("missing")) this.registry.set(image, "image");
     return super.pull(image, signal);

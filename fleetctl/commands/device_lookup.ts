@@ -55,6 +55,12 @@ export async function idOfHost(name: string, devices: readonly Device[], termina
   return id;
 }
 
+/** Resolves a device id or a host name. An id must work while the resource store is down, so it reads no Devices. */
+export async function findDevice(name: string, core: BusCore, runner: CommandRunner): Promise<string> {
+  if (accepts(deviceId, name) && await new NatsBucket(core, BUCKETS.deviceInfo).get(deviceKey(name))) return name;
+  return await idOfHost(name, await readDevices(core, runner), runner.world.terminal);
+}
+
 /**
  * Resolves the device and container whose logs to read. A device id with `DEPLOYMENT/CONTAINER` must work even while
  * the resource store is down, so Devices and FleetDeployments are read only if necessary.
@@ -65,11 +71,7 @@ export async function findLogSource(
   core: BusCore,
   runner: CommandRunner,
 ): Promise<{ device: string; container: ContainerPath | undefined }> {
-  const { terminal } = runner.world;
-  let device = name;
-  if (!accepts(deviceId, name) || await new NatsBucket(core, BUCKETS.deviceInfo).get(deviceKey(name)) === null) {
-    device = await idOfHost(name, await readDevices(core, runner), terminal);
-  }
+  const device = await findDevice(name, core, runner);
   if (target === undefined) return { device, container: undefined };
   const { container, deployment } = target;
   if (container !== undefined) return { device, container: { deployment, name: container } };

@@ -154,6 +154,16 @@ async function inspect(engine: FakeEngine, nameOrId: string, logFileOf: LogFileO
   });
 }
 
+/** Answers with the counters of all running containers. Podman reports 0 for those that the kernel does not keep. */
+function stats(engine: FakeEngine): Response {
+  const Stats = engine.all.filter(({ phase }) => phase === "running").map((container) => {
+    const { cpu, memoryBytes: MemUsage = 0, memoryMaxBytes: MemLimit = 0 } = engine.countersOf(container);
+    const [CPUNano, SystemNano] = [cpu?.usedMs ?? 0, cpu?.atMs ?? 0].map((timeMs) => Math.round(timeMs * 1e6));
+    return { ContainerID: container.id, CPUNano, SystemNano, MemUsage, MemLimit };
+  });
+  return Response.json({ Error: null, Stats });
+}
+
 /** Answers with the event of the exit before a container's restart, if there is one. */
 function lastExitEvent(engine: FakeEngine, filters: string | null): Response {
   const { container = [] } = JSON.parse(filters ?? "{}") as { container?: string[] };
@@ -225,6 +235,7 @@ async function answer(
     return action === "exists" ? new Response(null, { status: 204 }) : Response.json({ Id: id, Digest, Config });
   }
   if (name === "json") return await list(engine, searchParams.get("filters"));
+  if (name === "stats") return stats(engine);
   if (action === "archive") return new Response(null, { status: 404 });
   if (searchParams.has("size")) return Response.json({ SizeRw: await engine.layerBytes(name) });
   if (action === "json") return await inspect(engine, name, logFileOf);

@@ -9,6 +9,7 @@ import { DiskFullError, engineError, pullFailure } from "../../agent/podman/engi
 import type {
   AnonymousVolume,
   Bind,
+  ContainerCounters,
   ContainerDetails,
   ContainerEngine,
   ContainerSpec,
@@ -132,6 +133,12 @@ export class FakeEngine implements ContainerEngine, ImageStore {
   before: (call: number, what: string) => void | Promise<void> = () => {};
   /** Called after each change, before it is answered. */
   after: (call: number, what: string) => void | Promise<void> = () => {};
+  /** The counters of a running container. By default it idles, and has no memory limit. */
+  countersOf: (container: EngineContainer) => Pick<ContainerCounters, "cpu" | "memoryBytes" | "memoryMaxBytes"> =
+    () => ({
+      cpu: { usedMs: 1, atMs: Date.now() },
+      memoryBytes: 1_048_576,
+    });
   /** Whether the program in a container is ready, so that an early health check passes. */
   isReady: (id: string) => boolean = () => false;
   /** A new value stands for an upgrade of Podman. */
@@ -181,6 +188,13 @@ export class FakeEngine implements ContainerEngine, ImageStore {
         Object.hasOwn(container.labels, key) && (value === null || container.labels[key] === value)
       )
     );
+  }
+
+  async readCounters(label: string, signal?: AbortSignal): Promise<ContainerCounters[]> {
+    return (await this.list({ [label]: null }, signal)).filter(({ phase }) => phase === "running").map((container) => {
+      const { id, labels, name, startedAtS } = container;
+      return { id, name, labels, startedAtS, ...this.countersOf(container) };
+    });
   }
 
   async imageId(image: string, signal?: AbortSignal): Promise<string | null> {

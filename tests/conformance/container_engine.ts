@@ -361,6 +361,21 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
+    name: "reads the counters of the running containers with a label, and gives no counter as 0",
+    async run(world) {
+      const { engine } = world;
+      assertEquals(await engine.readCounters(LABEL), []);
+      await engine.create(spec(world, "unstarted"));
+      await engine.start(await engine.create(spec(world, "unlabelled", { labels: {} })));
+      await engine.start(await engine.create(spec(world, "app")));
+      const { id, startedAtS } = await only(world, "app");
+      const [found, ...others] = await engine.readCounters(LABEL);
+      assertEquals([found?.id, found?.name, found?.labels[LABEL], others], [id, "app", "app", []]);
+      assertEquals(found?.startedAtS, startedAtS);
+      assert(![found?.cpu?.usedMs, found?.memoryBytes, found?.memoryMaxBytes].includes(0));
+    },
+  },
+  {
     name: "a damaged image counts as missing, and only a pull after its removal repairs it",
     async run({ damageImage, engine, fragileImage }) {
       const pull = () => engine.imageStore.pull(fragileImage, AbortSignal.timeout(60_000));

@@ -10,6 +10,7 @@ import { type ProgramName, PROGRAMS } from "../../../build/programs.ts";
 import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { errorText } from "../../../contracts/core/errors.ts";
 import { REBOOT_V1 } from "../../../contracts/updater/reboot.ts";
+import { requestUsage } from "../../../fleet/requests/device_usage.ts";
 import { newCalloutSeed } from "../../../lib/bus/admin/callout_keys.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { serveEngine } from "../../../testing/fakes/engine_socket.ts";
@@ -85,6 +86,20 @@ async function reports(fixture: ProcessDevice, bootId: string): Promise<string |
     });
     if ((await fixture.info())?.os.kernel !== Deno.osRelease()) return "no kernel";
     return Object.keys(beat.vitals?.freeBytes ?? {}).length > 0 ? null : "no free bytes";
+  } catch (error) {
+    return errorText(error);
+  } finally {
+    await agent.stop();
+  }
+}
+
+/** Starts an agent and says why it does not tell its usage; null when it does. */
+async function tellsUsage(fixture: ProcessDevice): Promise<string | null> {
+  const agent = fixture.start();
+  try {
+    await agent.untilReady();
+    await requestUsage(fixture.operator.core, DEVICE_ID, 5_000);
+    return null;
   } catch (error) {
     return errorText(error);
   } finally {
@@ -193,6 +208,7 @@ Deno.test("fleet-agent needs each of its permissions to become ready and report"
       [runWith({ nats: { servers: [tls.url] }, bounds }, trustsSystem)],
       [runWith({ podman: { enabled: true } }, looksForPodman), /uid|HOME/],
       [runWith({}, answersReboot), /osUptime/],
+      [runWith({}, tellsUsage), /loadavg/],
       [runWith({}, pullsImage), /sync|systemctl|findmnt|getPriority/],
     ]);
     assert(remote.proxy.asked.length > 0);

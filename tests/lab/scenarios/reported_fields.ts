@@ -100,6 +100,7 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
     support: is({ exec: false, ports: [] }),
     restart: is(true),
     recreate: is(true),
+    usage: is(true),
     binarySha256: prints(`sha256sum <${paths.agentLink} | cut -c 1-64`),
     hold: (hold) => assertEquals([hold, hold?.reason], [state?.hold, "inventory"]),
     step: is("ready"),

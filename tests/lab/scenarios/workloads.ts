@@ -5,6 +5,7 @@
  */
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { requestUsage } from "../../../fleet/requests/device_usage.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
@@ -82,12 +83,28 @@ async function running(lab: LabFleet, desired: DesiredStateWriter): Promise<List
   return found;
 }
 
+/** The agent, from inside its sandbox, finds the container that burns CPU. The lab has no memory controller. */
+async function assertFindsBusy(lab: LabFleet, note: (name: string, value: number) => void): Promise<void> {
+  const burn = { Cmd: ["/bin/sh", "-c", "while :; do :; done"] };
+  const { Id } = JSON.parse(await askPodman(lab.device, "POST /libpod/containers/web-1.side/exec", burn));
+  await askPodman(lab.device, `POST /libpod/exec/${Id}/start`, { Detach: true });
+  const usage = await requestUsage(lab.fleet.bus.core, DEVICE_ID, 30_000);
+  await askPodman(lab.device, "POST /libpod/containers/web-1.side/restart");
+  const { containers: [busiest, ...others], at: _at, schema: _schema, ...machine } = usage;
+  assertEquals([busiest?.deployment, busiest?.name, others.length], ["web-1", "side", 2], JSON.stringify(usage));
+  // A busy host gives the container less than a whole core.
+  const { cpuMillicores = 0 } = busiest ?? {};
+  assert(cpuMillicores > 50 && cpuMillicores < 1_100, JSON.stringify(usage));
+  note("busy_container_millicores", cpuMillicores);
+  assertEquals(Object.values(machine).filter((figure) => Number(figure) > 0).length, 6, JSON.stringify(usage));
+}
+
 const neverNotice: Scenario = {
   name: "workloads-never-notice",
   inShort: true,
   title: "containers keep their IDs and start times through an upgrade, rollback, crash, stop and NATS outage",
   options: WORKLOAD_OPTIONS,
-  async run(lab) {
+  async run(lab, note) {
     const { device, fleet } = lab;
     const desired = new DesiredStateWriter(fleet.bus, DEVICE_ID);
     const before = await running(lab, desired);
@@ -126,6 +143,7 @@ const neverNotice: Scenario = {
     const after = await containers(lab);
     assertNotEquals(after[1]?.id, before[1]?.id);
     assertEquals(after.filter(({ name }) => name !== "web-1.app"), before.filter(({ name }) => name !== "web-1.app"));
+    await assertFindsBusy(lab, note);
   },
 };
 
