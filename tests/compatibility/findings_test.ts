@@ -1,8 +1,8 @@
-/** What today's operator and `fleetctl status` can tell about an agent of the previous release. */
+/** What today's operator and `fleetctl` can tell about an agent of the previous release. */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { RESTARTS_IN_A_ROW_MIN } from "../../fleet/devices/vitals.ts";
 import { FAST_AGENT } from "../../testing/fleet/fleet.ts";
-import { succeeds } from "../../testing/fleetctl/run_command.ts";
+import { fails, succeeds } from "../../testing/fleetctl/run_command.ts";
 import { testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, until, untilShown } from "./mixed_fleet.ts";
 
@@ -17,6 +17,7 @@ testWithRelease("status reports its agent when it keeps restarting, or has lost 
   const status = () => succeeds(`--config ${mixed.fleetctl.configFile} status`);
   const untilSaid = (text: string) => untilShown(text, async () => (await status()).includes(text));
   await untilSaid("Nothing needs you now. 1 of 1 device online.");
+  await fails(`--config ${mixed.fleetctl.configFile} top device-1`, 1, "is too old for that; upgrade it");
   const [device] = mixed.fleet.devices;
   const infos = await mixed.fleet.bus.bucket(BUCKETS.deviceInfo);
   const startedAt = async () => JSON.parse(new TextDecoder().decode((await infos.get("device-1"))?.value)).startedAt;

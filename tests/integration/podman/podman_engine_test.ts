@@ -10,6 +10,7 @@ import { ENGINE_SUITE, type EngineWorld } from "../../conformance/container_engi
 import { canRun } from "../../../testing/run_program.ts";
 import { SETTINGS_PROBE, SETTINGS_PROBE_OUTPUT } from "../../../testing/samples/settings_probe.ts";
 import { hasRunc, podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const missing = await podmanMissing();
 const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;
@@ -218,6 +219,28 @@ Deno.test({
       assertEquals([host.cgroupManager, Array.isArray(host.cgroupControllers)], ["cgroupfs", true]);
       assertStringIncludes("v1 v2", host.cgroupVersion ?? "none");
       assertEquals(await new PodmanEngine(service.socket).lacksMemoryController(), false);
+    } finally {
+      await service.close();
+    }
+  },
+});
+
+Deno.test({
+  name: `Podman: a container's CPU time grows, and its memory and limit are counted${noRunc}`,
+  ignore: noRunc !== "",
+  fn: async () => {
+    const service = await PodmanService.start();
+    try {
+      const engine = new PodmanEngine(service.socket);
+      const command = ["/bin/sh", "-c", "while :; do :; done"];
+      const busy = { name: "app", image: service.image, command, limits: { memoryMiB: 64 }, stopTimeoutSeconds: 0 };
+      await engine.start(await engine.create({ ...containerContent(busy), name: "app", labels: { busy: "1" } }));
+      const read = async () => (await engine.readCounters("busy"))[0];
+      const first = await read();
+      assertEquals(first?.memoryMaxBytes, 64 * 1_024 * 1_024);
+      assertGreaterOrEqual(first?.memoryBytes ?? 0, 1);
+      const usedMs = first?.cpu?.usedMs ?? NaN;
+      await waitUntil("more CPU time", async () => ((await read())?.cpu?.usedMs ?? 0) > usedMs + 50, 60_000);
     } finally {
       await service.close();
     }
