@@ -87,9 +87,9 @@ export function editsBeforeRemoval(leaving: MountingContainer, others: readonly 
 /**
  * Returns the edits that clean a new container's volumes before it first starts.
  *
- * An update keeps some old containers, stopped, until the new ones pass their trial. The old containers have left mount
- * points (empty files and folders) in the volumes. The edits remove those, so that the new container does not see them.
- * If an old container starts again, the runtime recreates its mount points.
+ * An update keeps some old containers, stopped, until the new ones pass their startup check. The old containers have
+ * left mount points (empty files and folders) in the volumes. The edits remove those, so that the new container does
+ * not see them. If an old container starts again, the runtime recreates its mount points.
  */
 export function editsBeforeFirstStart(starting: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
   const names = new Set(starting.volumes.values());
