@@ -7,7 +7,7 @@ set -eu
 [ "$(id -un)" = fleet-agent ] || exit 0
 
 units=$1
-# During its trial, takeover.sh names the folder in which the new files wait.
+# During its smoke test, takeover.sh names the folder in which the new files wait.
 library=${FLEET_LIBRARY:-/usr/lib/harmony-fleet}
 
 mkdir -p "$units/service.d" "$units/podman.service.d"

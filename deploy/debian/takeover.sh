@@ -1,8 +1,8 @@
 #!/bin/sh
 # Puts the packaged updater, units and Deno in service at boot (docs/design/packaging.md#upgrading-the-updater).
 #
-# They run on trial from unit files in /run, so a power cut ends the trial and the device boots what it had. Only when
-# they have passed are they renamed into place. systemd runs `try`, and then `finish`, however `try` has ended.
+# A smoke test runs them from unit files in /run, so a power cut ends the test and the device boots what it had. Only
+# when they have passed are they renamed into place. systemd runs `try`, and then `finish`, however `try` has ended.
 
 set -eu
 umask 022
@@ -23,9 +23,9 @@ PODMAN_SETTINGS=/var/lib/harmony-fleet/home/.config/containers/containers.conf.d
 ACCOUNT=fleet-agent
 CONTAINERS_STOP=fleet-containers-stop.service
 # Unlike /run/systemd/system, this directory takes precedence over /etc.
-TRIAL_UNITS=/run/systemd/system.control
+SMOKE_UNITS=/run/systemd/system.control
 # This generator takes precedence over the one of the same name in /etc.
-TRIAL_GENERATOR=/run/systemd/user-generators/harmony-fleet
+SMOKE_GENERATOR=/run/systemd/user-generators/harmony-fleet
 UPDATER=fleet-updater.service
 AGENT=fleet-agent.service
 RECORDS=/var/lib/harmony-fleet/updater
@@ -114,7 +114,7 @@ choose() {
 # A hard link takes no space, and outlives the package: dpkg replaces files by renaming.
 stage_program() { ln "$1" "$(staged "$2")" 2>/dev/null || cp "$1" "$(staged "$2")"; }
 
-# The files that try_podman puts on trial.
+# The files that try_podman tests.
 stage_podman_files() {
   cp "$PACKAGE/podman-service.conf" "$(staged "$PODMAN_DROP_IN")"
   cp "$PACKAGE/health-check.sh" "$(staged "$LIBRARY/health-check.sh")"
@@ -155,9 +155,9 @@ stage() {
   fi
   # The agent always takes part: if it cannot use the new updater, no later run could bring a fix.
   systemctl is-enabled --quiet "$AGENT" || fail "cannot test $AGENT: it is disabled"
-  on_trial="$UPDATER $AGENT"
-  for unit in $on_trial; do cp "$PACKAGE/$unit" "$(staged "$UNITS/$unit")"; done
-  # These act only at a boot and a shutdown, so the trial cannot test them. They come with an updater that has passed.
+  under_test="$UPDATER $AGENT"
+  for unit in $under_test; do cp "$PACKAGE/$unit" "$(staged "$UNITS/$unit")"; done
+  # These act only at a boot and a shutdown, so the smoke test skips them. They come with an updater that has passed.
   cp "$PACKAGE/stop-containers.sh" "$(staged "$LIBRARY/stop-containers.sh")"
   cp "$PACKAGE/$CONTAINERS_STOP" "$(staged "$UNITS/$CONTAINERS_STOP")"
   cp "$PACKAGE/allow-ping.sh" "$(staged "$LIBRARY/allow-ping.sh")"
@@ -199,23 +199,23 @@ restart_podman() {
   as_agent podman --remote --url "unix://$(user_folder)/podman/podman.sock" version >/dev/null
 }
 
-# Puts Podman's new files on trial. The agent has not started yet, so the restart interrupts none of its requests.
+# Tests Podman's new files. The agent has not started yet, so the restart interrupts none of its requests.
 try_podman() {
   has_podman || return 0
   blame 'Podman does not answer with its files; see journalctl _SYSTEMD_USER_UNIT=podman.service'
   # A bad file could keep the boot from starting its containers, so wait for those. Go on if they fail or take too long.
   if start_user_manager; then as_agent systemctl --user is-system-running --wait >/dev/null || :; fi
-  mkdir -p "${TRIAL_GENERATOR%/*}"
+  mkdir -p "${SMOKE_GENERATOR%/*}"
   # A generator's second argument is a folder that takes precedence over /etc.
-  cat >"$TRIAL_GENERATOR" <<END
+  cat >"$SMOKE_GENERATOR" <<END
 #!/bin/sh
 [ "\$(id -un)" = $ACCOUNT ] || exit 0
 install -D -m 644 -t "\$2/podman.service.d" $(staged "$PODMAN_DROP_IN")
 FLEET_LIBRARY=$LIBRARY/$NEXT exec $(staged "$GENERATOR") "\$@"
 END
-  chmod 755 "$TRIAL_GENERATOR"
+  chmod 755 "$SMOKE_GENERATOR"
   if restart_podman; then return 0; fi
-  rm -f "$TRIAL_GENERATOR" "$PODMAN_SETTINGS"
+  rm -f "$SMOKE_GENERATOR" "$PODMAN_SETTINGS"
   if restart_podman; then exit 1; fi
   [ "$tries" -ge "$TRIES_MAX" ] || fail 'Podman does not answer, not even with the earlier files'
   # A device that runs no containers may have a broken Podman for years, and must still get new updaters.
@@ -235,33 +235,33 @@ save_records() {
   sync "$STATE"
 }
 
-begin_trial() {
+begin_smoke_test() {
   blame 'its smoke test was interrupted'
-  echo "$on_trial" >"$RUN/trial"
-  mkdir -p "$TRIAL_UNITS"
-  for unit in $on_trial; do
+  echo "$under_test" >"$RUN/trial"
+  mkdir -p "$SMOKE_UNITS"
+  for unit in $under_test; do
     {
       sed "s|^ExecStart=$LINK |ExecStart=$candidate |" "$(staged "$UNITS/$unit")"
       printf '\n[Service]\nEnvironment=FLEET_DENO=%s FLEET_UPDATER_TRIAL=%s\n' "$deno" "$RUN/trial"
-    } >"$TRIAL_UNITS/$unit"
+    } >"$SMOKE_UNITS/$unit"
   done
   systemctl daemon-reload
   # This boot's jobs were queued for the old units. Queue them again, or a bad dependency would show only at the next boot.
   refused=''
-  for unit in $on_trial; do systemctl start --no-block "$unit" || refused=${refused:-$unit}; done
+  for unit in $under_test; do systemctl start --no-block "$unit" || refused=${refused:-$unit}; done
   # The services have been waiting for this.
   systemd-notify --ready --status="trying updater $version"
   [ -z "$refused" ] || fail "$refused did not start; see journalctl -u fleet-updater-takeover"
 }
 
-# ---- The trial ----
+# ---- The smoke test ----
 
 require_running() {
   [ "$(property "$1" ActiveState)/$(property "$1" NRestarts)" = active/0 ] || fail "$1 $2; see journalctl -u $1"
 }
 
-watch_trial() {
-  for unit in $on_trial; do
+watch_smoke_test() {
+  for unit in $under_test; do
     waited=0
     while [ -n "$(property "$unit" Job)" ] && [ "$(property "$unit" NRestarts)" = 0 ] && [ "$waited" -lt "$READY_SECONDS" ]; do
       sleep 1
@@ -272,13 +272,13 @@ watch_trial() {
   sleep "$SOAK_SECONDS"
   # The exit code is about the device, which may be quarantined.
   ask_candidate status --output json || :
-  for unit in $on_trial; do require_running "$unit" 'did not keep running'; done
+  for unit in $under_test; do require_running "$unit" 'did not keep running'; done
   grep -qF "\"updaterVersion\":\"$version\"" "$RUN/output" || fail 'it does not answer on its socket'
   grep -q '"capabilities":\[[^]]*"AptFullUpgradeV1"' "$RUN/output" ||
     fail 'it cannot upgrade the system, so no later package could replace it'
 }
 
-# ---- After the trial, or after the power cut that ended it ----
+# ---- After the smoke test, or after the power cut that ended it ----
 
 # Each step is checked, because `set -e` does not apply where the caller handles failure.
 switch_over() {
@@ -289,13 +289,13 @@ switch_over() {
       [ "$(stat -c %i "$file")" != "$(stat -c %i "$folder/${file##*/}" 2>/dev/null)" ] || continue
       mv -fT "$file" "$folder/${file##*/}" || return
     done
-    # An earlier script, whose trial this one may be completing, had fewer destinations.
+    # An earlier script, whose smoke test this one may be completing, had fewer destinations.
     [ ! -d "$folder" ] || sync "$folder" || return
   done
   drop_records && mv -fT "$STATE/passed" "$STATE/accepted" && sync "$STATE"
 }
 
-# No upgrade starts during a trial, so to the previous updater the saved records look like a crash at boot.
+# No upgrade starts during a smoke test, so to the previous updater the saved records look like a crash at boot.
 restore_records() {
   [ -d "$STATE/saved" ] || return 0
   # 4 means readable, but busy. An updater that is too old to have this command gets its records back too.
@@ -317,12 +317,12 @@ drop_records() {
   [ ! -d "$STATE/saved" ] || { mv -T "$STATE/saved" "$STATE/scratch" && sync "$STATE"; }
 }
 
-# Completes the switch if the trial was passed, and undoes the trial otherwise. Safe to repeat. The next boot may run a
-# later version of this script, so every later version must understand `passed` and `saved`.
+# Completes the switch if the smoke test was passed, and undoes the test otherwise. Safe to repeat. The next boot may
+# run a later version of this script, so every later version must understand `passed` and `saved`.
 settle() {
   if [ -e "$STATE/passed" ]; then
     switch_over && systemctl daemon-reload || return
-    rm -f "$TRIAL_GENERATOR"
+    rm -f "$SMOKE_GENERATOR"
     ! has_podman || as_agent systemctl --user daemon-reload || :
     # In this boot, the user's service manager has started with the earlier files.
     ! has_podman || bounded sh "$LIBRARY/allow-ping.sh" || :
@@ -340,7 +340,7 @@ try() {
     skip 'a packaged updater takes over only at boot'
   fi
   flock --nonblock 9 || skip 'install.sh is running'
-  # A power cut has ended a trial, which may have left settings with which Podman cannot start.
+  # A power cut has ended a smoke test, which may have left settings with which Podman cannot start.
   if [ -e "$(staged "$GENERATOR")" ] && [ ! -e "$STATE/passed" ]; then rm -f "$PODMAN_SETTINGS"; fi
   settle
   choose
@@ -348,8 +348,8 @@ try() {
   ask_candidate check || fail "its check exited with $?: $(tail -n 1 "$RUN/output" | cut -c 1-200)"
   try_podman
   save_records
-  begin_trial
-  watch_trial
+  begin_smoke_test
+  watch_smoke_test
   blame 'it passed its smoke test, but its files cannot be moved into place'
   remember passed "$build"
   settle
@@ -363,18 +363,18 @@ try() {
 finish() {
   # Whatever fails here, the services must start.
   set +e
-  on_trial=$(cat "$RUN/trial" 2>/dev/null)
-  if [ -n "$on_trial" ]; then
+  under_test=$(cat "$RUN/trial" 2>/dev/null)
+  if [ -n "$under_test" ]; then
     flock --timeout 5 9
-    rm -f "$TRIAL_UNITS/$UPDATER" "$TRIAL_UNITS/$AGENT"
+    rm -f "$SMOKE_UNITS/$UPDATER" "$SMOKE_UNITS/$AGENT"
     systemctl daemon-reload
   fi
   [ -e "$RUN/problem" ] || return 0
   # The agent too, since each of its restarts would start the updater.
   # shellcheck disable=SC2086 # a list of words
-  [ -z "$on_trial" ] || systemctl stop $on_trial
-  if [ -e "$TRIAL_GENERATOR" ]; then
-    rm -f "$TRIAL_GENERATOR" "$PODMAN_SETTINGS"
+  [ -z "$under_test" ] || systemctl stop $under_test
+  if [ -e "$SMOKE_GENERATOR" ]; then
+    rm -f "$SMOKE_GENERATOR" "$PODMAN_SETTINGS"
     restart_podman
   fi
   settle
@@ -382,7 +382,7 @@ finish() {
   remember problem "$(cat "$RUN/problem")"
   # The next system upgrade then reboots even if it has nothing to install.
   [ ! -e "$RUN/retry" ] || touch /run/reboot-required
-  for unit in $on_trial; do systemctl restart --no-block "$unit"; done
+  for unit in $under_test; do systemctl restart --no-block "$unit"; done
 }
 
 # Shared with install.sh. Whoever can open the file can hold the lock.

@@ -40,6 +40,6 @@ function outgoingBinary({ agentVersion, binarySha256, upgrade }: DeviceStatus, n
   // Older agent versions do not report `binarySha256`, so fall back on the digest of the upgrade that installed them.
   const wasInstalled = upgrade?.phase === "complete" && upgrade.targetVersion === agentVersion;
   const binary = binarySha256 ?? (wasInstalled ? upgrade.artifactSha256 : undefined);
-  const onTrial = [wasInstalled ? undefined : upgrade, next.upgrade];
-  return onTrial.some((attempt) => attempt?.artifactSha256 === binary) ? undefined : binary;
+  const unproven = [wasInstalled ? undefined : upgrade, next.upgrade];
+  return unproven.some((attempt) => attempt?.artifactSha256 === binary) ? undefined : binary;
 }

@@ -111,7 +111,7 @@ export class PackageLab {
     return /^ActiveState=(inactive|failed)$/m.test(shown.stdout) && /^Job=$/m.test(shown.stdout);
   }
 
-  /** Waits for the takeover to end. This updater must then be selected and serving, with nothing left of the trial. */
+  /** Waits for the takeover to end. This updater must then be selected and serving, and its smoke test gone. */
   async assertUpdater(version: string): Promise<void> {
     const lab = this.#lab;
     const { device } = lab;

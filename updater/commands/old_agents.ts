@@ -40,7 +40,7 @@ export async function keepDeletingOldAgents(options: OldAgentsOptions, signal: A
   }
 }
 
-/** Whether the setup lock is held: by `install.sh`, or by `takeover.sh` while a packaged updater is on trial. */
+/** Whether the setup lock is held: by `install.sh`, or by `takeover.sh` while a packaged updater is in its smoke test. */
 export async function isInstallerRunning({ runDirectory }: ManagedPaths): Promise<boolean> {
   const path = `${runDirectory}-setup.lock`;
   try {

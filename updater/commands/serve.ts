@@ -50,7 +50,7 @@ import { openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/syste
 import type { BootFacts } from "../system_upgrade/transitions.ts";
 import { readHold } from "./hold.ts";
 import { isInstallerRunning, keepDeletingOldAgents } from "./old_agents.ts";
-import { readPackageProblem, waitForTrialEnd } from "./takeover.ts";
+import { readPackageProblem, waitForSmokeTestEnd } from "./takeover.ts";
 
 /**
  * Minimum interval between checks of the journal and the reserved disk space, in ms. Once it has passed, a request on
@@ -270,8 +270,8 @@ async function recoverUpdater(
 async function serve({ paths, config, log, signal }: ServeCommand, updater: Updater): Promise<number> {
   const { machine, services, upgrades, systemUpgrades } = updater;
   const closing = new AbortController();
-  const trial = Deno.env.get("FLEET_UPDATER_TRIAL");
-  if (trial) beginTrial(trial, updater, closing.signal);
+  const smokeTestMarker = Deno.env.get("FLEET_UPDATER_TRIAL");
+  if (smokeTestMarker) beginSmokeTest(smokeTestMarker, updater, closing.signal);
   const requested = new WakeUp(systemClock);
   const socket = serveUpdaterSocket({
     path: paths.updaterSocket,
@@ -331,17 +331,17 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
 }
 
 /**
- * Blocks upgrades while a new updater that apt installed is on trial, by holding the admission lock. A failed trial
- * restores the earlier journal and ledger, which would erase the record of any upgrade started meanwhile.
+ * Blocks upgrades while a new updater that apt installed is in its smoke test, by holding the admission lock. A failed
+ * test restores the earlier journal and ledger, which would erase the record of any upgrade started meanwhile.
  */
-function beginTrial(marker: string, { admissionLock, systemUpgrades }: Updater, signal: AbortSignal): void {
+function beginSmokeTest(marker: string, { admissionLock, systemUpgrades }: Updater, signal: AbortSignal): void {
   if (systemUpgrades.capabilities.length === 0) {
     // This updater cannot report the system upgrade that installed it. Exit before the agent asks for the state, or the
     // agent would report that system upgrade as lost.
     const why = systemUpgrades.ledgerProblem ?? "system upgrades are unavailable";
     throw new FleetError(`Cannot take over: ${why}`, { code: "E_UNSUPPORTED_OPERATION" });
   }
-  void admissionLock.runExclusive(() => waitForTrialEnd(marker, osFileSystem, systemClock, signal));
+  void admissionLock.runExclusive(() => waitForSmokeTestEnd(marker, osFileSystem, systemClock, signal));
 }
 
 /**

@@ -18,8 +18,8 @@ import { resolveAccounts, type UpdaterConfig } from "../config.ts";
 import { LedgerStore } from "../system_upgrade/ledger_store.ts";
 import { EXIT_ACTIVE } from "./idle.ts";
 
-/** How often an updater on trial checks whether the trial has ended, in ms. The trial itself lasts 30 s. */
-const TRIAL_POLL_MS = 500;
+/** How often an updater checks whether its smoke test has ended, in ms. The test itself lasts 30 s. */
+const SMOKE_TEST_POLL_MS = 500;
 /**
  * Maximum size of the file in which `takeover.sh` says why a new updater did not take over, in bytes. The script writes
  * one line of under 500 bytes.
@@ -52,14 +52,16 @@ export async function checkCommand(
   return EXIT_CODES.ok;
 }
 
-/** Resolves when the file that marks this updater's trial is gone, or the signal aborts. */
-export async function waitForTrialEnd(
+/** Resolves when the file that marks this updater's smoke test is gone, or the signal aborts. */
+export async function waitForSmokeTestEnd(
   marker: string,
   fs: FileSystem,
   clock: Clock,
   signal: AbortSignal,
 ): Promise<void> {
-  while (!signal.aborted && await fs.stat(marker).catch(() => null) !== null) await pause(clock, TRIAL_POLL_MS, signal);
+  while (!signal.aborted && await fs.stat(marker).catch(() => null) !== null) {
+    await pause(clock, SMOKE_TEST_POLL_MS, signal);
+  }
 }
 
 /**

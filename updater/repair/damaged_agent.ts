@@ -23,7 +23,7 @@ import { standInAttempt } from "./replace_records.ts";
 interface DamageContext {
   readonly machine: AgentUpgradeMachine;
   /**
-   * The admission lock. While the rollback is being decided, it keeps an upgrade or a new updater's trial from
+   * The admission lock. While the rollback is being decided, it keeps an upgrade or a new updater's smoke test from
    * starting.
    */
   readonly lock: Mutex;

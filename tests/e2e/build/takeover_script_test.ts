@@ -100,10 +100,10 @@ Deno.test(`a package with which Podman does not start or answer does not take ov
   }
 });
 
-Deno.test(`the boot's containers start before Podman's files go on trial${skipped}`, { ignore }, () => {
-  const listOnTrial = `start?user@*) touch manager ;;
-    *is-system-running?--wait) test -e manager && find run -path '*/user-generators/*' >on-trial ;;`;
-  assertMatch(boot(listOnTrial, "wc -l <on-trial"), /^1\.1\.0\n.*\n0$/s);
+Deno.test(`the boot's containers start before Podman's files are tested${skipped}`, { ignore }, () => {
+  const listUnderTest = `start?user@*) touch manager ;;
+    *is-system-running?--wait) test -e manager && find run -path '*/user-generators/*' >under-test ;;`;
+  assertMatch(boot(listUnderTest, "wc -l <under-test"), /^1\.1\.0\n.*\n0$/s);
 });
 
 Deno.test(`containers that fail to start, or take too long, do not keep a package out${skipped}`, { ignore }, () => {
@@ -137,12 +137,16 @@ Deno.test(`a device without Podman gets all files untested${skipped}`, { ignore 
   assertEquals(boot("*podman*) exit 1 ;;", "", "rm -r var/lib/harmony-fleet/home"), boot());
 });
 
-Deno.test(`the boot after a power cut removes the settings that the trial gave Podman${skipped}`, { ignore }, () => {
-  const leftovers = `install -D /dev/null etc/systemd/user-generators/.harmony-next/harmony-fleet
+Deno.test(
+  `the boot after a power cut removes the settings that the smoke test gave Podman${skipped}`,
+  { ignore },
+  () => {
+    const leftovers = `install -D /dev/null etc/systemd/user-generators/.harmony-next/harmony-fleet
     install -D /dev/null var/lib/harmony-fleet/home/.config/containers/containers.conf.d/00-harmony-fleet.conf
     echo 0.9.0 >$package/VERSION`;
-  assertEquals(boot("", "find var -name '*.conf'", leftovers), "1.0.0");
-});
+    assertEquals(boot("", "find var -name '*.conf'", leftovers), "1.0.0");
+  },
+);
 
 Deno.test(`only root can open the takeover's lock, while its other files stay readable${skipped}`, { ignore }, () => {
   assertMatch(boot("", "stat -c %a run/harmony-fleet-setup.lock etc/systemd/user"), /\n600\n755$/);

@@ -146,11 +146,11 @@ const BAD_GENERATOR = "sed -i 's/^ExecCondition=.*/ExecCondition=false/' contain
 const BAD_DROP_IN = "echo ExecStartPre=false >>containers/podman-service.conf";
 
 const CONTAINERS_START = "fleet-containers-start.service";
-const TRIAL_GENERATOR = "/run/systemd/user-generators/harmony-fleet";
+const SMOKE_GENERATOR = "/run/systemd/user-generators/harmony-fleet";
 /** Outlasts the takeover's wait, so that the container's start asks for the user's bus while `BAD_GENERATOR` blocks it. */
 const UNTIL_BUS_IS_BLOCKED = "until systemctl --user cat dbus.service | grep -q =false; do sleep 0.2; done";
-/** Takes 15 seconds, as many containers would, and fails if the trial begins meanwhile. */
-const SLOW_START = `! timeout 15 sh -c "until test -e ${TRIAL_GENERATOR}; do sleep 0.2; done"`;
+/** Takes 15 seconds, as many containers would, and fails if the smoke test begins meanwhile. */
+const SLOW_START = `! timeout 15 sh -c "until test -e ${SMOKE_GENERATOR}; do sleep 0.2; done"`;
 
 /** Sets the one command that later boots run before they start the container. If it fails, so does `CONTAINERS_START`. */
 async function beforeContainersStart({ device }: LabFleet, command: string): Promise<void> {
