@@ -66,23 +66,14 @@ interface Found {
 /** How Podman has answered a stop request. */
 type Answer = { readonly status: number } | { readonly error: unknown };
 
-/**
- * How sure it is that Podman has taken a stop. Podman 4.3 can lose the request in two ways.
- *
- * - `recorded`: an inspection has shown the state `stopping`. Podman never restarts a container that exits from it.
- * - `accepted`: Podman has answered that it stopped the container. But it forgets the request if the container exits by
- *   itself at that moment and is restarted.
- * - `unsure`: Podman ignores the request while the container awaits its automatic restart, as a crashing one mostly does.
- */
-type Receipt = "recorded" | "accepted" | "unsure";
-
 /** A stop whose signal has been sent. */
 interface Begun {
   /** When the container's time is up, on the monotonic clock. */
   readonly endsMs: number;
   /** Absent if somebody else has made the request. */
   readonly answer?: Promise<Answer>;
-  readonly receipt: Receipt;
+  /** Whether an inspection has shown the state `stopping`. Podman never restarts a container that exits from it. */
+  readonly wasStopping: boolean;
 }
 
 export class PodmanStops {
@@ -105,8 +96,8 @@ export class PodmanStops {
     const signal = watch.signal === undefined ? ended.signal : AbortSignal.any([watch.signal, ended.signal]);
     const isDiskFull = await wouldLend();
     const askedMs = clock.monotonicMs();
-    const { answer, endsMs, receipt }: Begun = isAdopted
-      ? { endsMs: askedMs + Math.min(watch.leftMs ?? Infinity, found.timeoutS * 1_000), receipt: "recorded" }
+    const { answer, endsMs, wasStopping }: Begun = isAdopted
+      ? { endsMs: askedMs + Math.min(watch.leftMs ?? Infinity, found.timeoutS * 1_000), wasStopping: true }
       : await this.#begin(found, isDiskFull, signal);
     const wasAlive = isAdopted || found.state === "running";
     if (wasAlive) watch.onSignalled?.({ leftMs: endsMs - clock.monotonicMs(), timeoutS: found.timeoutS });
@@ -123,8 +114,8 @@ export class PodmanStops {
     }
     let runs = await inspectContainer(api, id, inspectedRuns);
     // On a full disk, Podman may have lacked the space to record the exit, or to clean up after it.
-    if (isDiskFull || runs?.State.Status === "stopping" || !isDown(runs, afterAnswer(receipt, status))) {
-      await this.kill(id, isDiskFull ? "unsure" : receipt);
+    if (isDiskFull || runs?.State.Status === "stopping" || !isDown(runs, status, wasStopping)) {
+      await this.kill(id, wasStopping && !isDiskFull);
       runs = await inspectContainer(api, id, inspectedRuns);
     }
     return wasAlive && (!hasEnded || wasKilledAtTimeout(runs?.State.ExitCode, earlyMs)) ? "killed" : "stopped";
@@ -156,16 +147,14 @@ export class PodmanStops {
         signal.throwIfAborted();
         const isOver = answered !== undefined && "status" in answered;
         const state = isOver ? undefined : (await this.#find(id)).state;
-        if (state === "stopping") {
-          return { answer, endsMs: clock.monotonicMs() + allowedS * 1_000, receipt: "recorded" };
-        }
+        if (state === "stopping") return { answer, endsMs: clock.monotonicMs() + allowedS * 1_000, wasStopping: true };
         if (answered === undefined) continue;
         // Podman also answers with an error if it has stopped the container and then fails to clean up. Ubuntu's
         // AppArmor profiles cause that, because they keep Podman from ending its network helper.
         // On a full disk, Podman cannot even inspect a container whose exit it has no space to record.
         const hasExited = isExited(state) || isDiskFull && state === "";
         if ("error" in answered && !hasExited) throw answered.error;
-        return { answer, endsMs: unsignalledMs + allowedS * 1_000, receipt: "unsure" };
+        return { answer, endsMs: unsignalledMs + allowedS * 1_000, wasStopping: false };
       }
     };
     return isDiskFull ? withRoom(send) : send();
@@ -199,9 +188,9 @@ export class PodmanStops {
    * Kills a container, and makes sure that its restart policy does not bring it back. That can replace the code of an
    * earlier exit with 137.
    *
-   * @param receipt That of a stop which has come before
+   * @param wasStopping See {@link Begun.wasStopping}
    */
-  kill(id: string, receipt: Receipt = "unsure"): Promise<void> {
+  kill(id: string, wasStopping = false): Promise<void> {
     return this.#options.withRoom(async () => {
       const { api } = this.#options;
       const request = { ...stopRequest(id, KILL_REQUEST_MS), query: { timeout: "0" } };
@@ -211,8 +200,7 @@ export class PodmanStops {
           if (!isOtherRefusal(error) || !isExited((await this.#find(id)).state)) throw error;
           return { status: 304 };
         });
-        if (status === 404) return;
-        if (isDown(await inspectContainer(api, id, inspectedRuns), afterAnswer(receipt, status))) return;
+        if (status === 404 || isDown(await inspectContainer(api, id, inspectedRuns), status, wasStopping)) return;
         // `init` prepares the container's next run without starting it, and Podman obeys a stop request for a prepared
         // container.
         await api.ask({ what, method: "POST", path: `${containerPath(id)}/init` });
@@ -238,14 +226,16 @@ function isExited(state: string | undefined): boolean {
   return state === "exited" || state === "stopped";
 }
 
-/** The receipt once a stop request has been answered with this status, or not at all. */
-function afterAnswer(before: Receipt, status: number | undefined): Receipt {
-  if (before === "recorded") return before;
-  return status === 204 ? "accepted" : "unsure";
-}
-
-/** Whether a container stays down after a stop. */
-function isDown(runs: ReturnType<typeof inspectedRuns> | null, receipt: Receipt): boolean {
-  if (runs === null || !keepsRunning(runs)) return true;
-  return receipt === "recorded" ? isExited(runs.State.Status) : receipt === "accepted" && !runs.RestartCount;
+/**
+ * Whether a container stays down after a stop request that had this status. Podman 4.3 can lose the request in two ways.
+ * It ignores the request while the container awaits its automatic restart, as a crashing container mostly does. And it
+ * forgets an accepted request if the container exits by itself at that moment and is restarted.
+ */
+function isDown(
+  runs: ReturnType<typeof inspectedRuns> | null,
+  status: number | undefined,
+  wasStopping: boolean,
+): boolean {
+  if (runs === null || wasStopping && isExited(runs.State.Status)) return true;
+  return !keepsRunning(runs) || status === 204 && !runs.RestartCount;
 }
