@@ -17,6 +17,7 @@ import {
   restartAnswer,
   restartKey,
   type RestartRecord,
+  restartRecord,
   type RestartTarget,
 } from "../../contracts/history/restart.ts";
 import { restartSubject } from "../../contracts/subjects.ts";
@@ -173,7 +174,7 @@ async function writeRecord(record: RestartRecord, link: DeviceLink, watcher: Res
   try {
     await new NatsBucket(senderOf(link), BUCKETS.taskHistory).put(
       restartKey(record),
-      new TextEncoder().encode(JSON.stringify(record)),
+      new TextEncoder().encode(JSON.stringify(restartRecord(record, ""))),
     );
   } catch (error) {
     if (!isFleetError(error)) throw error;

@@ -7,7 +7,7 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { type ChangeAuthor, HISTORY_SCHEMA } from "../../contracts/history/history_records.ts";
-import { readKey, type ReadRecord } from "../../contracts/history/reads.ts";
+import { readKey, type ReadRecord, readRecord } from "../../contracts/history/reads.ts";
 import { NatsBucketSpace } from "../../lib/bus/admin/bucket_space.ts";
 import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
 import { readBrokerTimeMs } from "../../lib/bus/client/nats_bus.ts";
@@ -35,7 +35,8 @@ export async function recordRead(link: DeviceLink, { author, device, what }: Rea
   const reader = isHelpDesk(link) ? link.reader : link;
   try {
     const at = new Date(await readBrokerTimeMs(sender)).toISOString();
-    const record = { schema: HISTORY_SCHEMA, at, author, deviceId: device, what };
+    // Decoding rejects a name with which readers would skip the record.
+    const record = readRecord({ schema: HISTORY_SCHEMA, at, author, deviceId: device, what }, "");
     const key = readKey(record);
     if (await new NatsBucket(reader, BUCKETS.taskHistory).get(key) !== null) return;
     const { maxBytes, usedBytes } = await new NatsBucketSpace(reader).usage(BUCKETS.taskHistory);

@@ -29,6 +29,7 @@ Deno.test("the history of a control plane", async (t) => {
     (await readActs(viewer, sinceMs)).found.filter((act) => act.kind === kind);
   const codeOf = async (request: () => Promise<unknown>) => (await assertRejects(request, FleetError)).code;
   const source = { device: "till", container: undefined, timeoutMs: 30_000 };
+  const restart = { deviceId: "till", target: { deployment: "web" }, author: authorOf("cy"), timeoutMs: 30_000 };
 
   await t.step("has one read per caller, device, kind and hour", async () => {
     for (const [name, what] of [["ada", "logs"], ["ada", "logs"], ["ada", "usage"], ["bob", "logs"]] as const) {
@@ -58,6 +59,12 @@ Deno.test("the history of a control plane", async (t) => {
     ]);
   });
 
+  await t.step("refuses a name that would make a record unreadable", async () => {
+    const author = authorOf("a\nb");
+    assertEquals(await codeOf(() => readLogs({ ...source, link, author }, {})), "E_NOT_RECORDED");
+    assertEquals(await codeOf(() => restartContainers({ ...restart, author }, link)), "E_NOT_RECORDED");
+  });
+
   await t.step("says what to run if the help desk's login may not write reads", async () => {
     const { core } = await plane.connectDevice("till");
     const read = { device: "till", author: authorOf("cy"), what: "logs" } as const;
@@ -82,7 +89,6 @@ Deno.test("the history of a control plane", async (t) => {
         while (true) await history.put(`filler.${crypto.randomUUID()}`, new Uint8Array(sizeBytes));
       });
     }
-    const restart = { deviceId: "till", target: { deployment: "web" }, author: authorOf("cy"), timeoutMs: 30_000 };
     assertEquals(await codeOf(() => restartContainers(restart, link)), "E_NOT_RECORDED");
   });
 });
