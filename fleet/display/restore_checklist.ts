@@ -18,6 +18,7 @@ const FORGOTTEN_RESOURCES = [
   "Devices that joined since: they wait for 'fleetctl device approve', and keep their ids.",
   "Changes since: apply your current manifests, and repeat deletions, pauses, holds and retirements.",
   "Secrets changed since: set their current values again, or devices go back to the older values.",
+  "Access rules changed since: compare 'fleetctl access list'. A person without a rule may see every device.",
 ];
 
 const FORGOTTEN_PASSWORDS =
@@ -40,6 +41,7 @@ export const FORGOTTEN_FILES: readonly string[] = [
 export const FORGOTTEN_DISK: readonly string[] = [
   "Revocations and removals, first: revoked devices and removed administrators can log in again.",
   "Revocations of join tokens: those tokens admit devices again.",
+  "Revocations of access rules: their people and API tokens are admitted again, until the resume suspends them.",
   FORGOTTEN_PASSWORDS,
   ...FORGOTTEN_RESOURCES,
 ];

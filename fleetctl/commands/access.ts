@@ -42,7 +42,6 @@ import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { parseSpanSeconds } from "../../lib/time_span.ts";
 import { decodeArgument, outputOption, type OutputOptions, parseSelector } from "../arguments.ts";
-import { recordRuleChange } from "../changes/access_history.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../changes/question.ts";
 import { EXIT, HintedError } from "../errors.ts";
 import { renderTable } from "../render/table.ts";
@@ -96,11 +95,12 @@ const DELETE_HELP = `
 A person without a rule gets all pages and devices, unless dashboard.json has requireAccessRules.
 
 Examples:
+  fleetctl access revoke stock-report
   fleetctl access delete stock-report`;
 
 const CONFIRM_HELP = `
-A restore, and 'fleetctl nats resume' after a snapshot, suspend all rules. A rule may then be as it was at the time
-of the backup or snapshot, so confirming it brings back a token that you have revoked or rotated since.
+A restore, and 'fleetctl nats resume' after a snapshot, suspend all rules. Unless the restore found the current
+rules on the server, a rule is as it was then: confirming it brings back a token that was revoked or rotated since.
 Revoke such a rule again, or rotate it with --overlap 0 before you confirm it.
 
 Examples:
@@ -287,7 +287,8 @@ async function change<T extends AccessRule | null>(
   const { after, before } = await store.change(name, (found) => decide(found, editOf(name)));
   const rule = after ?? before;
   if (after !== before && rule !== null && rule !== "unreadable") {
-    await recordRuleChange(core, runner, { name: rule.name, action, detail: `${rule.holder}, ${grantText(rule)}` });
+    const detail = `${rule.holder}, ${grantText(rule)}`;
+    await runner.recordOn(core, { kind: "access-rule", name: rule.name, action, detail });
   }
   return { after, hasChanged: after !== before };
 }

@@ -17,7 +17,6 @@ import { certificateExpiryMs } from "../../../lib/bus/admin/server_certificate.t
 import { withDeadline } from "../../../lib/deadline.ts";
 import { printable } from "../../../lib/printable.ts";
 import { inputError } from "../../../lib/program.ts";
-import { reportSuspension } from "../../changes/access_history.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence, willAsk } from "../../changes/question.ts";
 import { parseServers } from "../../connection/settings.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
@@ -45,6 +44,7 @@ import { addBackup, bucketPrinter, LEFT_OUT } from "./nats_backup.ts";
 import { addInit, folderOption, INIT_HELP } from "./nats_init.ts";
 import { addMove } from "./nats_move.ts";
 import { resumeCommand } from "./nats_resume.ts";
+import { reportSuspension } from "./suspension.ts";
 
 const BACKUP_HELP = `
 Examples:

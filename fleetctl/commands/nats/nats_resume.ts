@@ -17,7 +17,6 @@ import {
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { systemClock } from "../../../lib/deadline.ts";
-import { reportSuspension } from "../../changes/access_history.ts";
 import { readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
 import type { ChangeOptions } from "../../changes/question.ts";
 import { deletedNames, type Handover, previewTakeover, reviewTakeover } from "../../changes/takeover_review.ts";
@@ -26,6 +25,7 @@ import { emptyFollowedBuckets, readRewindReportTime, releaseFleet, tasksToStop }
 import { readRules, suspendRules } from "../../nats/backup/suspended_rules.ts";
 import { note, withProgress } from "../../render/terminal.ts";
 import { type CommandRunner, requireActiveStore } from "../../runner.ts";
+import { reportSuspension } from "./suspension.ts";
 
 /** How long the operators get to stop, in ms. One of 0.5.0 looks for a hold only once a minute. */
 const OPERATORS_STOP_MS = 90_000;

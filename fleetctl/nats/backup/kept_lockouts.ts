@@ -44,7 +44,7 @@ const NOTE_RECORDS_MAX = 16;
  * Sets the restore hold, and stores the lockouts in it, so that an interrupted restore cannot lose them. A failure to
  * read or store them only warns: a broken bucket must not stop its own restore.
  *
- * @returns the current lockouts, and those that an interrupted restore has stored
+ * @returns the current lockouts and access rules, and those that an interrupted restore has stored
  */
 export async function holdWithLockouts(core: BusCore, replicas: number, warn: Warn): Promise<Lockouts> {
   const earlierHold = await readRestoreHold(core);

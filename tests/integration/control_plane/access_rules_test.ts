@@ -203,7 +203,7 @@ Deno.test("a backup without the bucket and a resume after a snapshot suspend the
 
   await fails(`${nats} resume --dry-run`, 0, "suspend 1 access rule");
   assertEquals(await states(), { stock: "active" });
-  await succeeds(`${nats} resume --yes`);
+  await fails(`${nats} resume --yes`, 0, "suspended 1 access rule until 'fleetctl access confirm NAME': stock");
   assertEquals(await states(), { stock: "suspended" });
 
   await succeeds(`${access} add brief --role reader --all-devices --expires 1s`);
