@@ -146,9 +146,21 @@ export async function findKeysProblem(backup: Folder): Promise<string | undefine
   if (isForeignPath(backup, SUMS_FILE)) return linkProblem(SUMS_FILE);
   const sums = backup.read(SUMS_FILE);
   if (!sums) return existsSync(join(backup.path, KEYS_FOLDER)) ? damageProblem(SUMS_FILE) : undefined;
-  for (const [, sum = "", name = ""] of sums.matchAll(/^(\w+) {2}(.+)$/gm)) {
+  const lines = [...sums.matchAll(/^(\w+) [ *](.+)$/gm)];
+  if (lines.length === 0) return damageProblem(SUMS_FILE);
+  for (const [, sum = "", name = ""] of lines) {
     const file = `${KEYS_FOLDER}/${name}`;
     const problem = await findFileProblem(backup, file, sum).catch(() => damageProblem(file));
+    if (problem !== undefined) return problem;
+  }
+  return await findLinkProblem(backup, KEYS_FOLDER).catch(() => damageProblem(KEYS_FOLDER));
+}
+
+/** The installer refuses any link or special file among the keys, even one that has no checksum. */
+async function findLinkProblem(backup: Folder, parent: string): Promise<string | undefined> {
+  for await (const { isDirectory, isFile, name } of Deno.readDir(join(backup.path, parent))) {
+    if (isFile) continue;
+    const problem = isDirectory ? await findLinkProblem(backup, `${parent}/${name}`) : linkProblem(`${parent}/${name}`);
     if (problem !== undefined) return problem;
   }
   return undefined;
