@@ -65,6 +65,8 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   "task list": "reads",
   "schedule list": "reads",
   "logs": "reads",
+  "top": "reads",
+  "history": "reads",
   // These two change no resource, and fleetctl cannot know what a person does through them.
   "exec": "reads",
   "port-forward": "reads",
@@ -192,6 +194,28 @@ const COMMANDS: Readonly<Record<string, Row>> = {
     says: /lock out up to 5 devices/,
   }],
   "token confirm": { harmless: (shop) => shop.unconfirmedTokens() },
+  "access add": { harmless: "stock --role reader --all-devices" },
+  "access list": "reads",
+  "access set": { harmless: "stock --role help-desk" },
+  "access rotate": { harmless: "stock" },
+  "access revoke": [{
+    args: (shop) => shop.run("access add stock --role reader --all-devices").then(() => "stock"),
+    says: /lock them out/,
+  }],
+  "access delete": [{
+    args: async (shop) => {
+      await shop.run("access add ana --person --role reader -l site=north");
+      return await shop.run("access revoke ana").then(() => "ana");
+    },
+    says: /give ana all pages and devices/,
+  }],
+  "access confirm": [{
+    args: async (shop) => {
+      await shop.run("access add stock --role reader --all-devices");
+      return await shop.run("nats resume --yes").then(() => "stock");
+    },
+    says: /even a token that was revoked or rotated/,
+  }],
 
   "export": "reads",
   "import": [{

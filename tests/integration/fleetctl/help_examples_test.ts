@@ -9,7 +9,7 @@ import { pathOf } from "../../../build/reference/commands.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resources/resource.ts";
-import { logsSubject, restartSubject } from "../../../contracts/subjects.ts";
+import { logsSubject, restartSubject, usageSubject } from "../../../contracts/subjects.ts";
 import { CALLOUT_HEARTBEAT_KEY, KEYS, TOKENS } from "../../../fleet/logins/records.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { splitCommand } from "../../../fleetctl/compose/units.ts";
@@ -51,6 +51,8 @@ const REFUSALS: readonly (readonly [example: RegExp, says: RegExp, when: "again"
   [/ device reboot device-1/, /it is retired/, "again"],
   [/ token create /, /exists; delete it, or name another file/, "again"],
   [/ token extend /, /it is revoked/, "again"],
+  [/ access add /, /it exists/, "again"],
+  [/ access revoke /, /no such rule/, "again"],
   // The fleet has no operator, and so no status and no history.
   [/ (?:release|deployment) status /, /has not processed this spec yet/, "always"],
   [/ (?:release|deployment) undo /, /no earlier \w+ is on record|no rollout of generation 3/, "always"],
@@ -130,6 +132,7 @@ async function openUser(plane: ControlPlane, { authority, caFile, directory, reg
   const answers = [
     [logsSubject("device-1"), { schema: 1, lines: [], cursorUs: 0, nowUs: 0 }],
     [restartSubject("device-1"), { schema: 1, restarted: ["nginx"], waiting: [] }],
+    [usageSubject("device-1"), { schema: 1, at: "2026-06-01T00:00:00.000Z", containers: [] }],
   ] as const;
   for (const [subject, answer] of answers) {
     bus.core.connection.subscribe(subject, { callback: (_, message) => void message.respond(bytesOf(answer)) });
@@ -192,7 +195,7 @@ async function openUser(plane: ControlPlane, { authority, caFile, directory, reg
       Deno.chdir(await Deno.makeTempDir({ dir: directory }));
       repository = sha256Hex(page).slice(0, 8);
       isInspecting = page.startsWith("artifact inspect");
-      for (const name of [BUCKETS.resources, BUCKETS.logins]) {
+      for (const name of [BUCKETS.resources, BUCKETS.logins, BUCKETS.accessRules]) {
         const bucket = await bus.bucket(name);
         for (const { key } of (await snapshotMap(bucket, ">")).values()) {
           if (key !== CALLOUT_HEARTBEAT_KEY) await bucket.delete(key);
@@ -218,7 +221,7 @@ async function openUser(plane: ControlPlane, { authority, caFile, directory, reg
           created.resource.metadata.resourceVersion,
         );
       }
-      const features = { logs: true, hostLogs: true, restart: true, recreate: true };
+      const features = { logs: true, hostLogs: true, restart: true, recreate: true, usage: true };
       await (await bus.bucket(BUCKETS.deviceInfo)).put(
         "device-1",
         bytesOf({ ...INFO, deviceId: "device-1", ...features }),
@@ -245,6 +248,11 @@ async function openUser(plane: ControlPlane, { authority, caFile, directory, reg
       await KEYS.write(logins, "UNEW", { ...joined, deviceId: "edge-7k2m9x4qa1bc", state });
       for (const owner of page.startsWith("secret") ? ["--device device-1", "--group edge"] : []) {
         for (const value of ["first", "second"]) await run(`secret set db-password ${owner}`.split(" "), value);
+      }
+      if (/^access (set|rotate|revoke|delete|confirm)/.test(page)) {
+        for (const holder of ["ana@example.com --person", "stock-report"]) {
+          await run(`access add ${holder} --role reader -l site=lab`.split(" "));
+        }
       }
       if (page.startsWith("import")) await write("fleet.json", (await run(["export"])).out);
     },
