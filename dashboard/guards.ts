@@ -3,36 +3,60 @@
  *
  * @module
  */
-import type { Context, MiddlewareHandler } from "hono";
+import type { MiddlewareHandler } from "hono";
 import { getCookie, setCookie } from "hono/cookie";
 import { Buffer } from "node:buffer";
 import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
-import { bounded } from "../contracts/core/formats.ts";
-import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
 import { isLoopbackHost } from "../lib/ip_ranges.ts";
-import { printable } from "../lib/printable.ts";
 
 const SECRET_HEADER = "X-Fleet-Proxy-Secret";
 const USER_HEADER = "X-Forwarded-User";
 
-/** Rejects host names other than loopback, to stop DNS rebinding. Any port passes, so that an SSH tunnel works. */
-export const requireLoopbackName: MiddlewareHandler = async (c, next) => {
-  if (isLoopbackHost(new URL(c.req.url).hostname)) return await next();
-  return c.text("Cannot serve this host name: use 127.0.0.1, or set behindProxy for a team's dashboard\n", 421);
-};
+export const FOREIGN_HOST = "Cannot serve this host name: use 127.0.0.1, or set behindProxy for a team's dashboard";
+
+/** Whether a request is for loopback, and so no DNS rebinding. Any port passes, so that an SSH tunnel works. */
+export function hasLoopbackName({ url }: Request): boolean {
+  return isLoopbackHost(URL.parse(url)?.hostname ?? "");
+}
+
+export const requireLoopbackName: MiddlewareHandler = async (c, next) =>
+  hasLoopbackName(c.req.raw) ? await next() : c.text(`${FOREIGN_HOST}\n`, 421);
 
 /**
- * Rejects forms sent from another origin. A `SameSite` cookie is not enough, because every port of 127.0.0.1 is the
- * same site.
+ * Says why a form may come from another origin, if it may. A `SameSite` cookie is not enough, because every port of
+ * 127.0.0.1 is the same site.
  */
+export function crossSiteProblem({ headers }: Request): string | undefined {
+  const site = headers.get("sec-fetch-site");
+  if (site === null) return "Cannot tell which site sent this form: browsers say so only over HTTPS and on loopback";
+  return site === "same-origin" ? undefined : "Cannot accept a form that was not sent from this dashboard";
+}
+
 export const requireSameOrigin: MiddlewareHandler = async (c, next) => {
-  const site = c.req.header("sec-fetch-site");
-  if (site === "same-origin") return await next();
-  if (site === undefined) {
-    return c.text("Cannot tell which site sent this form: browsers say so only over HTTPS and on loopback\n", 403);
-  }
-  return c.text("Cannot accept a form that was not sent from this dashboard\n", 403);
+  const problem = crossSiteProblem(c.req.raw);
+  return problem === undefined ? await next() : c.text(`${problem}\n`, 403);
 };
+
+/** The path and query of a request as they were sent. `URL` would resolve dot segments and backslashes. */
+export function targetOf({ url }: Request): string {
+  return url.replace(/^[^/]*\/\/[^/]*/, "");
+}
+
+/**
+ * Whether a request must be answered as the API does, and never with a page. A proxy that forwards only `/api/` asks for
+ * no login, and may read an odd path or host differently than this server does. So only plain requests get pages.
+ */
+export function isForApi(request: Request): boolean {
+  const [sent = ""] = targetOf(request).split("?", 1);
+  const path = sent.replaceAll(/%([0-7][0-9a-f])/gi, (_, hex) => String.fromCharCode(parseInt(hex, 16)));
+  const isOdd = /^(?!\/)|\/\/|[\\#]|\/\.\.?(?:[/;]|$)/.test(path) || /[/\\?#]/.test(request.headers.get("host") ?? "");
+  return isOdd || !URL.canParse(request.url) || /^\/api(?:[/;]|$)/i.test(path);
+}
+
+/** The token in a request's `Authorization`, or an empty text. */
+export function bearerToken({ headers }: Request): string {
+  return /^Bearer +(\S+)$/i.exec(headers.get("authorization") ?? "")?.[1] ?? "";
+}
 
 function isSecret(given: string | undefined, secret: string): boolean {
   const digest = (text: string) => createHash("sha256").update(text).digest();
@@ -86,13 +110,19 @@ export class KeyGuard {
   };
 }
 
-/** Returns the person whom the login proxy names in a request, or why the request does not prove one. */
-export function proxiedPerson({ req }: Context, secret: string): { name: string } | { problem: string } {
-  if (!isSecret(req.header(SECRET_HEADER), secret)) {
-    return { problem: `the request lacks the login proxy's secret in ${SECRET_HEADER}` };
-  }
+/**
+ * Returns the name that a request gives, and why the request does not prove it, if it does not.
+ *
+ * @param secret The login proxy's secret, if the dashboard has one
+ */
+export function proxiedPerson(
+  { headers }: Request,
+  secret: string | undefined,
+): Record<"name" | "unproven", string | undefined> {
   // Proxies send names as UTF-8, while a header's value has one character for each byte.
-  const name = Buffer.from(req.header(USER_HEADER) ?? "", "latin1").toString().trim();
-  if (name === "") return { problem: `the login proxy names nobody in ${USER_HEADER}` };
-  return { name: bounded(printable(name), SHORT_TEXT_MAX_CHARS) };
+  const name = Buffer.from(headers.get(USER_HEADER) ?? "", "latin1").toString().trim() || undefined;
+  if (secret === undefined || !isSecret(headers.get(SECRET_HEADER) ?? undefined, secret)) {
+    return { name, unproven: `the request lacks the login proxy's secret in ${SECRET_HEADER}` };
+  }
+  return { name, unproven: name === undefined ? `the login proxy names nobody in ${USER_HEADER}` : undefined };
 }

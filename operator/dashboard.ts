@@ -10,7 +10,7 @@ import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refi
 import { errorText, isFleetError } from "../contracts/core/errors.ts";
 import { absolutePath, shortText } from "../contracts/core/formats.ts";
 import { described } from "../contracts/core/schema.ts";
-import { helpDeskCommands } from "../dashboard/model/help_desk.ts";
+import { HelpDesk } from "../dashboard/model/help_desk.ts";
 import { DASHBOARD_POLL_MS } from "../dashboard/model/live_fleet.ts";
 import { Dashboard } from "../dashboard/server.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
@@ -57,7 +57,7 @@ export const dashboardConfig = refined(
       optional(flag),
     ),
     helpDesk: described(
-      "Offers logs and restarts.",
+      "Offers logs, usage and restarts.",
       optional(object({
         user: described("The NATS user that asks the devices.", shortText),
         passwordFile: described("The file with its password.", absolutePath),
@@ -67,9 +67,17 @@ export const dashboardConfig = refined(
         ),
       })),
     ),
+    requireAccessRules: described(
+      "Shuts out everyone without an active access rule, and every request for a page that lacks the login proxy's " +
+        "secret. It needs helpDesk.",
+      optional(flag),
+    ),
     logLevel: described("The lowest level that is logged. Default info.", optional(oneOf(LOG_LEVELS))),
   }),
   (config) => {
+    if (config.requireAccessRules && config.helpDesk === undefined) {
+      throw decodeError("requireAccessRules", "needs helpDesk, whose proxySecretFile proves people's names");
+    }
     if (config.behindProxy || config.host === undefined || isLoopbackHost(config.host)) return config;
     throw decodeError("host", "must be a loopback address unless behindProxy is true, because the page has no login");
   },
@@ -109,7 +117,7 @@ async function helpDeskOf({ helpDesk, nats }: DashboardConfig) {
   const logins = { reader: nats, sender: { ...nats, user, passwordFile } };
   return {
     proxySecret: (await readSecretFile(proxySecretFile)).trim(),
-    runAs: helpDeskCommands(user, async (role) => (await connect(logins[role])).core),
+    desk: new HelpDesk(user, async (role) => (await connect(logins[role])).core),
   };
 }
 
@@ -130,16 +138,12 @@ export async function serveDashboard(
     host = LISTEN_HOST_DEFAULT,
     nats,
     port = DASHBOARD_PORT_DEFAULT,
+    requireAccessRules = false,
   } = config;
   const fleetName = config.name || URL.parse(nats.servers[0] ?? "")?.hostname || "fleet";
-  await using dashboard = new Dashboard({
-    host,
-    port,
-    fleetName,
-    behindProxy,
-    helpDesk: await helpDeskOf(config),
-    log,
-  });
+  const helpDesk = await helpDeskOf(config);
+  await using _desk = helpDesk?.desk;
+  await using dashboard = new Dashboard({ host, port, fleetName, behindProxy, helpDesk, requireAccessRules, log });
   log.info("serving the dashboard", { host, port: dashboard.port });
   while (!signal.aborted) {
     try {
@@ -151,7 +155,7 @@ export async function serveDashboard(
       const fleet = await fleetOnBus(bus, { cluster, timeoutMs: NATS_REQUEST_TIMEOUT_MS });
       open.defer(() => fleet.close());
       log.state("connect", "reading the fleet", {});
-      await dashboard.show(fleet, AbortSignal.any([signal, closed.signal]));
+      await dashboard.show(fleet, AbortSignal.any([signal, closed.signal]), bus);
     } catch (error) {
       if (!isFleetError(error)) throw error;
       dashboard.waitingFor = errorText(error);

@@ -58,11 +58,14 @@ async function update() {
   if (response.headers.has("x-fleet-key")) {
     return "The dashboard has restarted; open the new address that 'fleetctl dashboard' printed.";
   }
-  if (response.type === "opaqueredirect" || [401, 403].includes(response.status)) {
-    return "Your login has ended; reload the page.";
-  }
   const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
-  if (!fresh.querySelector("body > #page")) return `The server answers with status ${response.status}.`;
+  // The dashboard's own refusal is a page, which replaces what a revoked access rule has shown.
+  if (!fresh.querySelector("body > #page")) {
+    const isLoggedOut = response.type === "opaqueredirect" || [401, 403].includes(response.status);
+    return isLoggedOut
+      ? "Your login has ended; reload the page."
+      : `The server answers with status ${response.status}.`;
+  }
   // A command that was running has ended, and the page of its result does not poll.
   if (!fresh.body.dataset.pollMs) return location.reload();
   patch(document.getElementById("page"), fresh.getElementById("page"));

@@ -78,6 +78,8 @@ interface Entry {
   basis?: Basis & { readonly sinceMs: number };
   /** Resolves when the running read ends, or when pages should stop waiting for it. */
   boundedWait?: Promise<void>;
+  /** Resolves when the latest read ends. */
+  reading?: Promise<void>;
 }
 
 /** Whether an entry's result was read after its basis had settled, and is recent enough. */
@@ -106,9 +108,21 @@ export class ReadCache {
     if (entry.usedAtMs >= entry.dueAtMs && !isUnchanged(entry)) {
       const ended = new AbortController();
       entry.boundedWait = pause(this.#clock, DASHBOARD_READ_WAIT_MS, ended.signal);
-      void this.#refresh(entry, load, minMs).then(() => ended.abort());
+      entry.reading = this.#refresh(entry, load, minMs).then(() => ended.abort());
     }
     await entry.boundedWait;
+    return this.#readOf(entry);
+  }
+
+  /** Works like {@link get}, but waits for a running read, however long that takes. */
+  async getCurrent<T>(key: string, load: () => Promise<T>, reuse?: Reuse): Promise<Read<T>> {
+    const read = await this.get(key, load, reuse);
+    const entry = this.#entries.get(key);
+    await entry?.reading;
+    return entry ? this.#readOf(entry) : read;
+  }
+
+  #readOf<T>(entry: Entry): Read<T> {
     const { problem, result } = entry;
     return {
       value: result?.value as T | undefined,
@@ -186,6 +200,7 @@ export class LiveFleet {
   readonly #log: Logger;
   readonly #definitions: readonly Watch[];
   readonly #devices: Watch;
+  #names: string[] | undefined;
   #sortedNames: string[] | undefined;
   #isConnected = true;
   #isAnswering = true;
@@ -232,11 +247,21 @@ export class LiveFleet {
     return maps[kind];
   }
 
-  /** Returns all devices, sorted by site, host name and id. */
+  /** Returns the ids of all devices, sorted. */
+  namesInOrder(): readonly string[] {
+    return this.#names ??= [...this.view.devices.keys()].sort();
+  }
+
+  /** Returns the ids of all devices, sorted by site, host name and id. */
+  namesBySiteAndHost(): readonly string[] {
+    return this.#sortedNames ??= sortedBySiteAndHost(this.namesInOrder(), (name) => this.view.devices.get(name));
+  }
+
+  /** Returns all devices, in the order of {@link namesBySiteAndHost}. */
   devices(): Device[] {
-    const { devices } = this.view;
-    this.#sortedNames ??= sortedBySiteAndHost([...devices.keys()].sort(), (name) => devices.get(name));
-    return this.#sortedNames.map((name) => devices.get(name)).filter((device) => device !== undefined);
+    return this.namesBySiteAndHost().map((name) => this.view.devices.get(name)).filter((device) =>
+      device !== undefined
+    );
   }
 
   /**
@@ -300,6 +325,7 @@ export class LiveFleet {
     if (before !== undefined) addCount(this.states, agentState(before), -1);
     if (device !== null) addCount(this.states, agentState(device), 1);
     const keepsOrder = before !== undefined && device !== null && siteAndHostKey(before) === siteAndHostKey(device);
+    if (before === undefined || device === null) this.#names = undefined;
     if (!keepsOrder) this.#sortedNames = undefined;
     this.view.putDevice(name, device);
     this.deviceChanges++;

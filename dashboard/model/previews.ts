@@ -7,10 +7,9 @@
 import { errorText } from "../../contracts/core/errors.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { Effect } from "../../fleet/ports/forecast.ts";
-import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { CommandLine, RunCommand } from "./actions.ts";
-import { readChanged, type Stamp, type Subject } from "./stamps.ts";
+import { readChanged, type ResourceReader, type Stamp, type Subject } from "./stamps.ts";
 
 /** How many previews a dashboard keeps, with their results. */
 export const PREVIEWS_MAX = 500;
@@ -68,13 +67,13 @@ export class Preview {
   }
 
   /** Runs the command, unless the preview is outdated or was confirmed before. Resolves once there is an outcome. */
-  confirm(store: ResourceStore, run: RunCommand): Promise<void> {
+  confirm(store: ResourceReader, run: RunCommand): Promise<void> {
     return this.#ending ??= this.#runIfCurrent(store, run)
       .catch((error): Outcome => ({ kind: "failed", text: errorText(error) }))
       .then((outcome) => void (this.#outcome = outcome));
   }
 
-  async #runIfCurrent(store: ResourceStore, run: RunCommand): Promise<Outcome> {
+  async #runIfCurrent(store: ResourceReader, run: RunCommand): Promise<Outcome> {
     const { command, prediction, stamps } = this.proposal;
     const changed = await readChanged(store, stamps);
     if (changed.length > 0) return { kind: "outdated", cause: "subjects", changed };

@@ -10,13 +10,15 @@ import { pendingRemoval } from "../../fleet/deployments/removal.ts";
 import { aroundWrites } from "../../fleet/history/changes.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";
-import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { activeStop } from "../../fleet/schedules/schedule_plan.ts";
 import { getOrSalvage, isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { forEachConcurrently } from "../../lib/async.ts";
 
 /** How many resources are read at a time. A Kubernetes API server queues a person's requests beyond about 50. */
 const READS_IN_FLIGHT_MAX = 32;
+
+export type ResourceReader = Pick<ResourceStore, "get">;
 
 /** A resource that an action is about. It need not exist. */
 export interface Subject {
@@ -47,11 +49,20 @@ function stateOf(resource: MaybeReadable<ResourceKind> | null): string {
   ]);
 }
 
-async function readState(store: ResourceStore, { kind, name }: Subject): Promise<string> {
+/** Reads a resource from the store, bypassing the view, which may lag. Returns null if there is no such resource. */
+export async function readStoredResource<K extends ResourceKind>(
+  store: ResourceReader,
+  kind: K,
+  name: string,
+): Promise<ResourceOf[K] | null> {
+  return accepts(KINDS[kind].name, name) ? await store.get(kind, name) : null;
+}
+
+async function readState(store: ResourceReader, { kind, name }: Subject): Promise<string> {
   return stateOf(accepts(KINDS[kind].name, name) ? await getOrSalvage(store, kind, name) : null);
 }
 
-export async function readStamps(store: ResourceStore, subjects: readonly Subject[]): Promise<Stamp[]> {
+export async function readStamps(store: ResourceReader, subjects: readonly Subject[]): Promise<Stamp[]> {
   const stamps: Stamp[] = [];
   await forEachConcurrently(subjects.entries(), READS_IN_FLIGHT_MAX, async ([index, { kind, name }]) => {
     stamps[index] = { kind, name, state: await readState(store, { kind, name }) };
@@ -60,7 +71,7 @@ export async function readStamps(store: ResourceStore, subjects: readonly Subjec
 }
 
 /** Returns the subjects that have changed since they were stamped. */
-export async function readChanged(store: ResourceStore, stamps: readonly Stamp[]): Promise<Subject[]> {
+export async function readChanged(store: ResourceReader, stamps: readonly Stamp[]): Promise<Subject[]> {
   return (await readStamps(store, stamps)).filter(({ state }, index) => state !== stamps[index]?.state);
 }
 

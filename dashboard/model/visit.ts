@@ -3,11 +3,9 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/core/codec.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
-import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
 import { loadLiveness } from "../../fleet/devices/listing/kind.ts";
@@ -22,9 +20,8 @@ import { imageUsers } from "../../fleet/devices/listing/search.ts";
 import { ALARM_VALID_MS } from "../../fleet/ports/alarms.ts";
 import type { DeploymentListing, FleetAccess, History } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/resources/kind.ts";
-import { KINDS } from "../../fleet/kinds/registry.ts";
 import { readRolloutsInFull } from "../../fleet/kinds/staged.ts";
-import type { ResourceOf, StagedKind } from "../../fleet/ports/resource_store.ts";
+import type { StagedKind } from "../../fleet/ports/resource_store.ts";
 import { readChangesOfSample } from "../../fleet/status/change_sample.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import {
@@ -43,6 +40,7 @@ import { talliedDeployments } from "../../fleet/status/rollout_findings.ts";
 import { reportedRuns } from "../../fleet/status/task_findings.ts";
 import { DASHBOARD_OLD_AFTER_MS, type LiveFleet, type Reuse } from "./live_fleet.ts";
 import { milestonesOf } from "./milestones.ts";
+import { queryOf } from "./query.ts";
 
 /** For the checks of heartbeats and bucket sizes. A stopped operator must show less than a minute late. */
 const CHECKS_REUSE = { minMs: 50_000 };
@@ -86,14 +84,8 @@ export class Visit {
     this.nowMs = live.fleet.nowMs();
   }
 
-  /** Returns a query parameter of the page's URL, or undefined if the parameter is missing or blank. */
   query(name: string): string | undefined {
-    return this.url.searchParams.get(name)?.trim() || undefined;
-  }
-
-  /** Reads a resource from the store, bypassing the view, which may lag. Returns null if there is no such resource. */
-  async readStoredResource<K extends ResourceKind>(kind: K, name: string): Promise<ResourceOf[K] | null> {
-    return accepts(KINDS[kind].name, name) ? await this.live.fleet.store.get(kind, name) : null;
+    return queryOf(this.url, name);
   }
 
   /**

@@ -35,9 +35,10 @@ import {
   UNDO_GENERATION,
 } from "../model/actions.ts";
 import { inFormTerms } from "../model/form_terms.ts";
+import type { LiveFleet } from "../model/live_fleet.ts";
 import type { Outdated, Preview, Previews, Proposal } from "../model/previews.ts";
-import { readStamps, type Subject } from "../model/stamps.ts";
-import type { Visit } from "../model/visit.ts";
+import { queryOf } from "../model/query.ts";
+import { readStamps, readStoredResource, type ResourceReader, type Subject } from "../model/stamps.ts";
 import { copyable, lines } from "../parts/blocks.ts";
 import { heading, type Page, type Redirect } from "../parts/layout.ts";
 import {
@@ -55,7 +56,11 @@ import {
 const RESULT_WAIT_MS = 2_000;
 
 interface ActionRequest {
-  readonly visit: Visit;
+  readonly url: URL;
+  readonly nowMs: number;
+  readonly store: ResourceReader;
+  /** The whole fleet, which only an action with a dry run needs. */
+  readonly live?: LiveFleet;
   readonly action: Action;
   /** The resource to act on. Undefined if the action creates something. */
   readonly target: Subject | undefined;
@@ -64,13 +69,13 @@ interface ActionRequest {
   readonly person: string;
   readonly run: RunCommand;
   /** Absent on a dashboard that cannot apply manifests. */
-  readonly manifests: Manifests | undefined;
+  readonly manifests?: Manifests | undefined;
 }
 
 /** Renders the next step of an action. The command takes effect only if a `posted` form confirms its preview. */
 export async function actionPage(request: ActionRequest, posted?: URLSearchParams): Promise<Page | Redirect> {
-  const { action, person, previews, visit } = request;
-  const id = posted ? posted.get("confirmed") ?? undefined : visit.query("result") ?? visit.query("edit");
+  const { action, person, previews, url } = request;
+  const id = posted ? posted.get("confirmed") ?? undefined : queryOf(url, "result") ?? queryOf(url, "edit");
   if (id === undefined) {
     if (posted === undefined && typedFields(action).length > 0) return await firstFormPage(request);
     return await previewPage(request, posted ?? new URLSearchParams());
@@ -78,17 +83,17 @@ export async function actionPage(request: ActionRequest, posted?: URLSearchParam
   const preview = previews.find(id, { path: pathOf(request), person });
   if (preview === undefined) return forgottenPage(request);
   if (posted) return await confirm(request, preview);
-  if (visit.query("result") === undefined) return formPage(request, preview.proposal.form);
+  if (queryOf(url, "result") === undefined) return formPage(request, preview.proposal.form);
   return await resultPage(request, preview);
 }
 
 async function firstFormPage(request: ActionRequest): Promise<Page> {
-  const { action, manifests, target, visit } = request;
-  const subject = target ?? editedSubject(action, visit.url.searchParams);
-  const resource = subject && await visit.readStoredResource(subject.kind, subject.name);
+  const { action, manifests, store, target, url } = request;
+  const subject = target ?? editedSubject(action, url.searchParams);
+  const resource = subject && await readStoredResource(store, subject.kind, subject.name);
   if (resource === null) return missingPage(subject);
   const edited = action === APPLY && resource && manifests &&
-    { stdin: manifests.textOf(resource), from: visit.query("from") ?? "" };
+    { stdin: manifests.textOf(resource), from: queryOf(url, "from") ?? "" };
   return formPage(request, new URLSearchParams(edited || {}));
 }
 
@@ -108,12 +113,12 @@ async function previewPage(request: ActionRequest, form: URLSearchParams, notice
 
 /** Runs the action's dry run, and asks for a confirmation. `notice` says why an earlier confirmation did nothing. */
 async function questionPage(request: ActionRequest, form: URLSearchParams, notice?: MarkupContent): Promise<Page> {
-  const { action, manifests, person, previews, target, visit } = request;
+  const { action, manifests, nowMs, person, previews, store, target } = request;
   const { destructive, effect, fields = [], label } = action;
   // The stamps come first, so that a change during the dry run outdates the preview.
   const inManifest = action === APPLY ? manifests?.subjectsOf(form.get("stdin") ?? "") : undefined;
-  const stamps = await readStamps(visit.live.fleet.store, inManifest ?? namedSubjects(action, target, form));
-  const resource = target && await visit.readStoredResource(target.kind, target.name);
+  const stamps = await readStamps(store, inManifest ?? namedSubjects(action, target, form));
+  const resource = target && await readStoredResource(store, target.kind, target.name);
   if (resource === null) return missingPage(target, notice);
   const container = restartedContainer(action, form);
   const title = container && resource?.kind === "Device"
@@ -121,10 +126,10 @@ async function questionPage(request: ActionRequest, form: URLSearchParams, notic
     : titleOf(request);
   // Without a dry run, nothing else would notice that the button's page was out of date.
   const isMoot = action.noDryRun && action.applies && resource &&
-    !actionsFor(resource.kind, resource, visit.nowMs).includes(action);
+    !actionsFor(resource.kind, resource, nowMs).includes(action);
   const problem = isMoot
     ? `"${label}" does not apply to ${qualifiedName(resource.kind, resource.metadata.name)} in its present state`
-    : formProblem(action, form, visit.nowMs);
+    : formProblem(action, form, nowMs);
   if (problem !== undefined) return failurePage(request, { form, title }, problem, notice);
   const { command, forecast, ok, prediction, text } = await dryRun(request, form);
   if (!ok) {
@@ -156,13 +161,13 @@ async function questionPage(request: ActionRequest, form: URLSearchParams, notic
 
 /** Returns the command that a confirmation will run, and what its dry run prints. */
 async function dryRun(
-  { action, run, target, visit: { live } }: ActionRequest,
+  { action, live, run, target }: ActionRequest,
   form: URLSearchParams,
 ): Promise<Pick<CommandResult, "ok" | "text" | "forecast"> & Pick<Proposal, "command" | "prediction">> {
   const line = (...flags: string[]) => commandLine(action, target?.name, form, flags);
   if (action.noDryRun) return { command: line(), ok: true, text: "" };
   const attempt = async (...flags: string[]) => {
-    const dryRun = { ...line(...flags, "--dry-run"), readDevices: () => live.readCurrentDevices() };
+    const dryRun = { ...line(...flags, "--dry-run"), ...live && { readDevices: () => live.readCurrentDevices() } };
     const result = await run(dryRun);
     const prediction = result.forecast && { dryRun, effects: result.forecast.effects };
     return { ...result, command: line(...flags), prediction };
@@ -181,9 +186,9 @@ function yesText({ reasons, undelayed }: YesNeed): string {
   return `The command needs --yes, because ${reasons.join(", and ")}. ${loss}`;
 }
 
-async function confirm({ run, visit }: ActionRequest, preview: Preview): Promise<Redirect> {
+async function confirm({ run, store }: ActionRequest, preview: Preview): Promise<Redirect> {
   const ended = new AbortController();
-  void preview.confirm(visit.live.fleet.store, run).then(() => ended.abort());
+  void preview.confirm(store, run).then(() => ended.abort());
   await pause(systemClock, RESULT_WAIT_MS, ended.signal);
   return { location: `?result=${preview.id}` };
 }
@@ -260,7 +265,8 @@ function missingPage(subject: Subject | undefined, notice?: MarkupContent): Page
  * there is no such choice, or if the undo would also restore targets, which can lead it to another generation.
  */
 async function undoChoices(request: ActionRequest, resource: StagedResource): Promise<MarkupContent> {
-  const { live } = request.visit;
+  const { live } = request;
+  if (live === undefined) return undefined;
   const fleet = live.fleet.withoutKeptListings();
   const { lastGood } = await readRollbackTargets(resource, fleet);
   if (lastGood === undefined || isRemovalPending(resource)) return undefined;

@@ -32,7 +32,7 @@ import {
   formatNumber,
   h,
   link,
-  type MarkupContent,
+  options,
   remark,
   resourcePath,
   sitePath,
@@ -192,12 +192,6 @@ export async function devicesPage(visit: Visit): Promise<Page> {
     </form>
     <div class="panel" id="devices">${summary && remark(summary)}${list}${pager}</div>`;
   return { title: "Devices", body };
-}
-
-function options(choices: readonly (readonly string[])[], chosen = ""): MarkupContent {
-  return [["", "any"], ...choices].map(([value, text]) =>
-    h`<option value="${value}" ${value === chosen && "selected"}>${text}</option>`
-  );
 }
 
 function sitesPage(visit: Visit): Page {

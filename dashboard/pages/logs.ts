@@ -4,15 +4,14 @@
  *
  * @module
  */
-import { HOST_LOGS, type HostLogName } from "../../contracts/containers/logs.ts";
-import { containersOf } from "../../fleet/devices/listing/containers.ts";
+import { type ContainerPath, HOST_LOGS, type HostLogName } from "../../contracts/containers/logs.ts";
 import { printableLogLine } from "../../lib/printable.ts";
 import { type ActionField, commandLine, type RunCommand, shellText } from "../model/actions.ts";
 import { inFormTerms } from "../model/form_terms.ts";
-import type { Visit } from "../model/visit.ts";
-import { copyable } from "../parts/blocks.ts";
-import { heading, messagePage, type Page } from "../parts/layout.ts";
-import { formatTimes, h, link, logsPath, type MarkupContent, remark, resourcePath, verbatim } from "../parts/markup.ts";
+import { queryOf } from "../model/query.ts";
+import { copyable, noteBanners } from "../parts/blocks.ts";
+import { heading, type Page } from "../parts/layout.ts";
+import { h, link, logsPath, type MarkupContent, remark, resourcePath, verbatim } from "../parts/markup.ts";
 
 /** The form fields that limit which lines are read. Each is an option of `fleetctl logs`, which checks its value. */
 const LIMITS: readonly ActionField[] = [
@@ -44,21 +43,29 @@ const HOST_LOG_CONTENTS: Readonly<Record<HostLogName, string>> = {
 };
 const AGENT_LOG_CONTENT = 'The agent\'s own lines since it last started. After a crash, see "host: agent".';
 
-export async function logsPage(visit: Visit, name: string, run: RunCommand): Promise<Page> {
-  const device = visit.live.view.devices.get(name) ?? await visit.readStoredResource("Device", name);
-  if (device === null) return messagePage(404, "Not found", `There is no device named ${name}.`);
-  const [container, host, previous] = ["container", "host", "previous"].map((key) => visit.query(key));
-  const form = new URLSearchParams(visit.url.searchParams);
+interface LoggingDevice {
+  readonly name: string;
+  readonly hostName: string | undefined;
+  readonly containers: readonly ContainerPath[];
+}
+
+export async function logsPage(
+  device: LoggingDevice,
+  { canAct, url }: { readonly canAct: boolean; readonly url: URL },
+  run: RunCommand,
+): Promise<Page> {
+  const { hostName, name } = device;
+  const [container, host, previous] = ["container", "host", "previous"].map((key) => queryOf(url, key));
+  const form = new URLSearchParams(url.searchParams);
   form.set("operand", container ?? "");
-  const tail = visit.query("tail") ?? TAIL_DEFAULT;
+  const tail = queryOf(url, "tail") ?? TAIL_DEFAULT;
   form.set("tail", tail === "all" || Number(tail) > TAIL_MAX ? `${TAIL_MAX}` : tail);
-  const timeout = visit.canAct ? [TIMEOUT] : [];
+  const timeout = canAct ? [TIMEOUT] : [];
   const fields = [...LOGS.fields, ...timeout];
   const command = commandLine({ ...LOGS, fields }, name, form, previous ? ["--previous"] : []);
-  const [{ notes, ok, output }, rows] = await Promise.all([run(command), visit.rowsWithContainers([device])]);
+  const { notes, ok, output } = await run(command);
 
-  const containers = rows.flatMap((row) => containersOf(row, visit.nowMs))
-    .map(({ deployment, name }) => `${deployment}/${name}`);
+  const containers = device.containers.map(({ deployment, name }) => `${deployment}/${name}`);
   const tab = (text: string, to: { container?: string; host?: string }) =>
     h`<a href="${logsPath(name, to)}" ${
       to.container === container && to.host === host && h`aria-current="true"`
@@ -81,17 +88,13 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
   const hostLog = HOST_LOGS.find((known) => known === host);
   const content = hostLog ? HOST_LOG_CONTENTS[hostLog] : !container && !host && AGENT_LOG_CONTENT;
   const title = `Logs of ${name}`;
-  const back = link(resourcePath("Device", name), device.status?.inventory?.hostName ?? name);
+  const back = link(resourcePath("Device", name), hostName ?? name);
   const body = h`${heading(title, ["Device ", back])}
     <div class="panel" id="logs">
       <nav class="counts tabs" aria-label="Logs">${tabs}</nav>
       ${content && remark(content)}
       <form class="filter">${inputs}<button class="button primary">Read again</button></form>
-      ${
-    inFormTerms(notes, [...fields, { name: "previous", label: "Previous" }]).split("\n").map((note) =>
-      note && h`<p class="banner">${formatTimes(note.replace(/^fleetctl: /, ""))}</p>`
-    )
-  }
+      ${noteBanners(inFormTerms(notes, [...fields, { name: "previous", label: "Previous" }]))}
       ${(ok || output !== "") && logLines(output)}
       <p>${copyable(shellText(command.argv))}</p>
     </div>`;

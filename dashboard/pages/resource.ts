@@ -30,12 +30,12 @@ import {
   advicePanel,
   advisedAction,
   cell,
-  cellText,
-  containerButtons,
+  containersPanel,
   controls,
   description,
   findingCard,
   paginate,
+  supportButtons,
   table,
 } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
@@ -46,7 +46,6 @@ import {
   formatCount,
   h,
   link,
-  logsPath,
   type MarkupContent,
   panel,
   parseSubject,
@@ -145,14 +144,14 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   const details = blocks.map((block) => "fields" in block ? { fields: block.fields.filter(isDetailField) } : block);
   // Collapse the advice if the page reports a problem (a finding), which already says what to do.
   const advice = described && advicePanel(visit, described.advice, findings.length > 0 ? foldedPanel : panel);
-  const logs = kind === "Device" && visit.canSupport && h`<a class="button" href="${logsPath(name)}">Logs</a>`;
+  const support = kind === "Device" && visit.canSupport && supportButtons(name);
   // A task's spec cannot be changed.
   const edit = kind !== "TaskRun" && visit.canAct &&
     h`<a class="button" href="${withQuery(actionPath(APPLY), { from: subject })}">Edit manifest…</a>`;
   const main = advisedAction(findings, actions, name);
   const cards = findings.map((finding) => findingCard(visit, finding));
   const body = [
-    heading(name, lead, controls(visit, actions, name, { first: logs, last: edit, main })),
+    heading(name, lead, controls(visit, actions, name, { first: support, last: edit, main })),
     cards.length > 0 && h`<section id="findings"><h2 class="unseen">Findings</h2>${cards}</section>`,
     kind === "Device" ? devicePanels(visit, name, details, [advice, course]) : [
       waitPanel(resource),
@@ -186,7 +185,7 @@ function devicePanels(
   );
   const others = blocks.filter((block) => !containers.includes(block) && !health.includes(block) && !isHistory(block));
   return [
-    description(containers, panel, canSupport ? ([name]) => containerButtons(device, cellText(name) ?? "") : undefined),
+    containersPanel(containers, device, canSupport),
     advice,
     description([...health, ...others, section("History", ...history)]),
   ];

@@ -11,6 +11,7 @@ import type { Step, SuggestedAction } from "../../fleet/display/suggestions.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
 import { type Action, actionPath, actionsFor, commandLine, isDeletion, RESTART, shellText } from "../model/actions.ts";
+import { queryOf } from "../model/query.ts";
 import type { Visit } from "../model/visit.ts";
 import {
   formatNumber,
@@ -25,6 +26,7 @@ import {
   remark,
   resourcePath,
   time,
+  usagePath,
   withQuery,
 } from "./markup.ts";
 import { withFamiliarNames } from "../../fleet/devices/listing/familiar_names.ts";
@@ -79,11 +81,16 @@ export function table<Row>(
 }
 
 /** Returns the rows that `?page=` selects, and the links to the previous and next pages. */
-export function paginate<Row>(visit: Visit, all: readonly Row[], anchor = "", size = DASHBOARD_ROWS_MAX) {
-  const { pathname, searchParams } = visit.url;
+export function paginate<Row>(
+  { url }: { readonly url: URL },
+  all: readonly Row[],
+  anchor = "",
+  size = DASHBOARD_ROWS_MAX,
+) {
+  const { pathname, searchParams } = url;
   const last = Math.max(1, Math.ceil(all.length / size));
   // Limit the page number, because the list can shrink while somebody is on its last page.
-  const page = Math.min(last, Math.max(1, parseInt(visit.query("page") ?? "") || 1));
+  const page = Math.min(last, Math.max(1, parseInt(queryOf(url, "page") ?? "") || 1));
   const rows = all.slice((page - 1) * size, page * size);
   const step = (to: number, text: string) =>
     to >= 1 && to <= last &&
@@ -161,11 +168,33 @@ function button(action: Action, name: string | undefined, style = action.destruc
   return h`<a class="button ${style}" href="${actionPath(action, name)}">${action.label}…</a>`;
 }
 
+/** Renders what a command has printed beside its result. */
+export function noteBanners(notes: string): MarkupContent {
+  return notes.split("\n").map((note) =>
+    note && h`<p class="banner">${formatTimes(note.replace(/^fleetctl: /, ""))}</p>`
+  );
+}
+
+/** Renders the buttons that lead to a device's logs and usage. */
+export function supportButtons(device: string): MarkupContent {
+  return h`<a class="button" href="${logsPath(device)}">Logs</a>
+    <a class="button" href="${usagePath(device)}">CPU and memory</a>`;
+}
+
+/** Renders sections whose rows each begin with a container's name, such as `web/app`. */
+export function containersPanel(blocks: readonly Block[], device: string, canSupport: boolean): MarkupContent {
+  return description(
+    blocks,
+    panel,
+    canSupport ? ([name]) => containerButtons(device, cellText(name) ?? "") : undefined,
+  );
+}
+
 /**
  * Renders a container's Logs and Restart buttons. Restart leads straight to the confirmation, because the button
  * submits the container's name, which is the only input.
  */
-export function containerButtons(device: string, container: string): MarkupContent {
+function containerButtons(device: string, container: string): MarkupContent {
   return h`<form class="controls" method="post" action="${actionPath(RESTART, device)}" data-key="${container}">
     <a class="button" href="${logsPath(device, { container })}" aria-label="Logs of ${container}">Logs</a>
     <button class="button" name="operand" value="${container}" aria-label="Restart ${container}">Restart…</button>

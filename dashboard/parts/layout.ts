@@ -12,7 +12,7 @@ import { formatCount, h, type Markup, type MarkupContent, timeText } from "./mar
 export interface Page {
   readonly title: string;
   readonly body: MarkupContent;
-  readonly status?: 200 | 403 | 404 | 409 | 410 | 422 | 500 | 503;
+  readonly status?: 200 | 400 | 401 | 403 | 404 | 409 | 410 | 422 | 429 | 500 | 502 | 503;
   /** Set if the page must not refresh by itself, as for a confirmation question, a command's result or a log. */
   readonly isStatic?: true;
 }
@@ -45,28 +45,56 @@ function relativeRoot(pathname: string): string {
  * Makes a page's URLs relative, so that templates can use absolute paths and still work under a path prefix. The
  * pattern matches only attributes, because quotes in text are escaped.
  */
-export function withRelativeLinks(page: Markup, pathname: string): string {
+function withRelativeLinks(page: Markup, pathname: string): string {
   return page.replace(/(?<=\s(?:href|src|action)=")\//g, relativeRoot(pathname));
 }
 
-/** Renders a page as a complete HTML document. `visit` is undefined if there is no fleet to show. */
-export async function layout({ body, isStatic, title }: Page, fleetName: string, visit?: Visit): Promise<Markup> {
-  const findings = (await visit?.report())?.findings ?? [];
-  const urgent = findings.filter(({ urgent }) => urgent).length;
+export function pageResponse(markup: Markup, { pathname }: URL, { status = 200 }: Page): Response {
+  const headers = { "content-type": "text/html; charset=UTF-8" };
+  return new Response(withRelativeLinks(markup, pathname), { status, headers });
+}
+
+/** What surrounds a page. */
+interface Surroundings {
+  readonly fleetName: string;
+  readonly tabs?: readonly (readonly [path: string, name: string])[];
+  /** The path of the current tab. */
+  readonly section?: string;
+  /** The number of urgent findings. */
+  readonly urgent?: number;
+  /** Who the visitor is, or what they may do. */
+  readonly visitor?: string | undefined;
+  readonly notes?: readonly string[];
+  /** The time, and how old the page's data is. Undefined if the page has no data. */
+  readonly live?: (Pick<Visit, "lagMs" | "nowMs"> & { readonly oldSinceMs?: number | undefined }) | undefined;
+}
+
+/** Renders a page of the whole fleet as an HTML document. `visit` is undefined if there is no fleet to show. */
+export async function layout(page: Page, fleetName: string, visit?: Visit): Promise<Markup> {
+  if (visit === undefined) return frame(page, { fleetName, tabs: TABS });
+  const { findings } = await visit.report();
   const operator = findings.find(({ code }) => code === "OperatorDown");
-  const section = `/${visit?.url.pathname.split("/")[1]}`.replace("/schedules", "/runs");
-  const tabs = TABS.map(([path, name]) => {
+  return frame(page, {
+    fleetName,
+    tabs: TABS,
+    section: `/${visit.url.pathname.split("/")[1]}`.replace("/schedules", "/runs"),
+    urgent: findings.filter(({ urgent }) => urgent).length,
+    visitor: visit.canAct || visit.canSupport ? undefined : "read-only",
+    notes: [...operator ? [`${operator.what}, so states and counts may be out of date`] : [], ...caveats(visit)],
+    live: { nowMs: visit.nowMs, lagMs: visit.lagMs, oldSinceMs: visit.live.oldSinceMs },
+  });
+}
+
+/** Renders any page as an HTML document. It reads nothing of the fleet. */
+export function frame({ body, isStatic, title }: Page, surroundings: Surroundings): Markup {
+  const { fleetName, live, notes = [], section, urgent = 0, visitor } = surroundings;
+  const tabs = surroundings.tabs?.map(([path, name]) => {
     const badge = path === "/" && urgent > 0 &&
       h` <span class="badge">${urgent}<span class="unseen"> urgent</span></span>`;
     return h`<a href="${path}" ${path === section && h`aria-current="page"`}>${name}${badge}</a>`;
   });
-  const notes = [
-    ...operator ? [`${operator.what}, so states and counts may be out of date`] : [],
-    ...visit ? caveats(visit) : [],
-  ];
-  const oldSinceMs = visit?.live.oldSinceMs;
-  const outage = visit && oldSinceMs !== undefined && h`<p class="alarm"><b>Out of date.</b>
-    The dashboard lost contact with the fleet at ${timeText(oldSinceMs, visit.nowMs)} UTC, and keeps trying.</p>`;
+  const outage = live?.oldSinceMs !== undefined && h`<p class="alarm"><b>Out of date.</b>
+    The dashboard lost contact with the fleet at ${timeText(live.oldSinceMs, live.nowMs)} UTC, and keeps trying.</p>`;
   return h`<!doctype html>
 <html lang="en">
 <head>
@@ -85,8 +113,8 @@ export async function layout({ body, isStatic, title }: Page, fleetName: string,
       <a class="skip" href="#main">Skip to content</a>
       <span class="brand"><img src="/icon.svg" alt="" width="22" height="22">Harmony Fleet</span>
       <nav aria-label="Pages">${tabs}</nav>
-      <p class="pulse">${fleetName}${visit && !visit.canAct && !visit.canSupport && " · read-only"}${
-    visit && !isStatic && !outage && liveIndicator(visit)
+      <p class="pulse">${fleetName}${visitor && ` · ${visitor}`}${
+    live && !isStatic && !outage && liveIndicator(live)
   }</p>
     </header>
     <div id="outage" role="alert">${outage}</div>
@@ -96,7 +124,7 @@ export async function layout({ body, isStatic, title }: Page, fleetName: string,
 </html>`;
 }
 
-function liveIndicator({ lagMs, nowMs }: Visit): Markup {
+function liveIndicator({ lagMs, nowMs }: Pick<Visit, "lagMs" | "nowMs">): Markup {
   return h` <span class="live">Live at ${timeText(nowMs, nowMs)} UTC${
     lagMs > 0 && `, details ${age(lagMs)} old`
   }</span>`;

@@ -99,6 +99,10 @@ export function logsPath(
   return withQuery(`${resourcePath("Device", device)}/logs`, log);
 }
 
+export function usagePath(device: string): string {
+  return `${resourcePath("Device", device)}/usage`;
+}
+
 /** Returns the path of an ended run's page. The path includes the run's UID, because names can be reused. */
 export function endedRunPath({ name, runId }: { readonly name: string; readonly runId: string }): string {
   return withQuery(resourcePath("TaskRun", name), { uid: runId });
@@ -144,6 +148,13 @@ export function panelAt(id: string, title: string, ...content: MarkupContent[]):
 /** A panel that shows only its title until the reader opens it. */
 export function foldedPanel(title: string, ...content: MarkupContent[]): Markup {
   return h`<details class="panel" id="${idOf(title)}"><summary><h2>${title}</h2></summary>${content}</details>`;
+}
+
+/** The options of a filter, each with its value and its text, after the option "any". */
+export function options(choices: readonly (readonly string[])[], chosen = ""): MarkupContent {
+  return [["", "any"], ...choices].map(([value, text]) =>
+    h`<option value="${value}" ${value === chosen && "selected"}>${text}</option>`
+  );
 }
 
 export function remark(text: string): Markup {

@@ -6,9 +6,10 @@
 import { type Command, InvalidArgumentError } from "commander";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { Abilities } from "../../dashboard/fleet_router.ts";
 import type { Manifests, RunCommand } from "../../dashboard/model/actions.ts";
 import { stampCheckingStore } from "../../dashboard/model/stamps.ts";
-import { type Abilities, Dashboard } from "../../dashboard/server.ts";
+import { Dashboard } from "../../dashboard/server.ts";
 import { aroundWrites } from "../../fleet/history/changes.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import type { Forecast } from "../../fleet/ports/forecast.ts";

@@ -6,7 +6,6 @@ import { actionPath, ACTIONS, APPLY, START_RUN } from "../../dashboard/model/act
 import { LiveFleet } from "../../dashboard/model/live_fleet.ts";
 import { Previews } from "../../dashboard/model/previews.ts";
 import type { Subject } from "../../dashboard/model/stamps.ts";
-import { Visit } from "../../dashboard/model/visit.ts";
 import { actionPage } from "../../dashboard/pages/action.ts";
 import { h } from "../../dashboard/parts/markup.ts";
 import { systemClock } from "../../lib/deadline.ts";
@@ -50,8 +49,8 @@ async function open() {
     const action = [...Object.values(ACTIONS).flat(), APPLY, START_RUN].find((one) => one.command === command);
     assert(action);
     const send = async (query: string, form?: URLSearchParams) => {
-      const visit = new Visit(live, new URL(`http://localhost/${query}`), true);
-      const page = await actionPage({ visit, action, target, previews, person: "", run, manifests: MANIFESTS }, form);
+      const from = { url: new URL(`http://localhost/${query}`), nowMs: live.fleet.nowMs(), live, store: fleet.store };
+      const page = await actionPage({ ...from, action, target, previews, person: "", run, manifests: MANIFESTS }, form);
       return "body" in page ? String(await h`${page.body}`) : "";
     };
     const text = await send("", new URLSearchParams(fields));

@@ -1,6 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import * as folders from "./folder_rules.ts";
 import * as imports from "./import_rules.ts";
+import * as scope from "./scope_rules.ts";
 import type { ArchitectureRule, SourceFile } from "./source_graph.ts";
 import * as support from "./support_rules.ts";
 import * as texts from "./text_rules.ts";
@@ -163,6 +164,34 @@ const CASES: readonly Case[] = [
     good: [file("agent/main_test.ts", ["agent/main.ts"]), file("tests/e2e/a_test.ts", ["agent/main.ts"])],
   },
   {
+    rule: scope.handlersStayInScope,
+    bad: [
+      file("dashboard/api/a.ts", ["dashboard/model/live_fleet.ts"]),
+      file("dashboard/api/a.ts", ["fleet/requests/show_logs.ts"]),
+      file("dashboard/scoped/a.ts", ["dashboard/model/visit.ts"]),
+      file("dashboard/scoped/a.ts", ["dashboard/pages/resource.ts"]),
+      file("dashboard/scoped/deep/a.ts", ["lib/bus/client/connect.ts"]),
+    ],
+    good: [
+      file("dashboard/api/a.ts", ["dashboard/access/scoped_fleet.ts", "contracts/core/codec.ts"]),
+      file("dashboard/pages/a.ts", ["dashboard/model/visit.ts"]),
+    ],
+  },
+  {
+    rule: scope.oneGate,
+    bad: [
+      file("operator/dashboard.ts", [], "Deno.serve(handler)"),
+      file("dashboard/server.ts", [], 'new Hono().get("/metrics", handler)'),
+      file("dashboard/server.ts", [], "answerApi(fleet, request, target)"),
+      file("dashboard/api/a.ts", [], "new ScopedFleet(live, { ...rule, allDevices: true }, support)"),
+      file("dashboard/pages/a.ts", [], "desk.supportOf(caller, name)"),
+    ],
+    good: [
+      file("dashboard/gate.ts", [], "answerApi(new ScopedFleet(live, rule, support), request, target)"),
+      file("dashboard/api/router.ts", [], "export async function answerApi(fleet) {}"),
+    ],
+  },
+  {
     rule: support.suitesStandAlone,
     bad: [
       file("testing/a.ts", ["tests/e2e/a.ts"]),
@@ -299,9 +328,13 @@ for (const { rule, bad, good } of CASES) {
 Deno.test("every rule is shown to fire", () => {
   const shown = CASES.map(({ rule }) => rule.name).sort();
   assertEquals(
-    [...imports.IMPORT_RULES, ...folders.FOLDER_RULES, ...support.SUPPORT_RULES, ...texts.TEXT_RULES].map((rule) =>
-      rule.name
-    ).sort(),
+    [
+      ...imports.IMPORT_RULES,
+      ...folders.FOLDER_RULES,
+      ...scope.SCOPE_RULES,
+      ...support.SUPPORT_RULES,
+      ...texts.TEXT_RULES,
+    ].map((rule) => rule.name).sort(),
     shown,
   );
 });

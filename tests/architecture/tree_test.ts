@@ -4,6 +4,7 @@ import { fileURLToPath } from "node:url";
 import { FOLDER_RULES } from "./folder_rules.ts";
 import { IMPORT_RULES } from "./import_rules.ts";
 import { loadGraph } from "./load_graph.ts";
+import { SCOPE_RULES } from "./scope_rules.ts";
 import { TEXT_RULES } from "./text_rules.ts";
 import { SUPPORT_RULES } from "./support_rules.ts";
 
@@ -19,7 +20,7 @@ Deno.test("the graph includes this file and its imports", () => {
   assertEquals(assertModule?.imports, [{ specifier: "node:assert", target: "node:assert" }]);
 });
 
-for (const rule of [...IMPORT_RULES, ...FOLDER_RULES, ...SUPPORT_RULES, ...TEXT_RULES]) {
+for (const rule of [...IMPORT_RULES, ...FOLDER_RULES, ...SCOPE_RULES, ...SUPPORT_RULES, ...TEXT_RULES]) {
   Deno.test(`the source tree follows the rule: ${rule.name}`, () => {
     assertEquals(rule.check(graph).map(({ path, message }) => `${path}: ${message}`), []);
   });

@@ -5,7 +5,7 @@ import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../../contrac
 import { isStable } from "../../../contracts/rollouts/rollout_record.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
-import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/server.ts";
+import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/fleet_router.ts";
 import { readRollouts } from "../../../fleet/access/read_buckets.ts";
 import { releaseProgress } from "../../../fleet/releases/kind.ts";
 import { starterOf } from "../../../fleet/tasks/starter.ts";
