@@ -324,7 +324,9 @@ export async function readBucketUsage(
     try {
       found.set(name, await space.usage(name));
     } catch (error) {
-      if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
+      // A server that an earlier version has configured denies the bucket of the access rules.
+      const isNew = name === BUCKETS.accessRules && isFleetError(error, "E_BUS_AUTH");
+      if (!isNew && !isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
     }
   }
   return { found };

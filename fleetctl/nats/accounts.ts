@@ -21,6 +21,7 @@ import {
 } from "../../contracts/subjects.ts";
 import { DEVICES_ACCOUNT, FLEET_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/logins/callout_settings.ts";
 import { PROGRAM_INBOX_PREFIX } from "../../lib/bus/nats_settings.ts";
+import { VIEWER_API_PREFIX } from "../../lib/bus/read_only.ts";
 import { kickSubject } from "../../lib/bus/admin/server_connections.ts";
 
 export const ACCOUNTS = {
@@ -83,12 +84,6 @@ export interface ServerAccount {
 export function namedUsers(users: ServerAccount["users"]): ServerUser[] {
   return users.filter((user) => "user" in user);
 }
-
-/**
- * The subject prefix under which read-only users reach the JetStream API. Their clients use the standard prefix, and
- * NATS rewrites it to this one.
- */
-const VIEWER_API_PREFIX = "$JS.view.API";
 
 function readSubjects(api: string, bucket: BucketName): string[] {
   const stream = streamName(bucket);

@@ -8,6 +8,12 @@ import { BUCKET_SPECS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { API_PREFIX, READ_ONLY_USER, streamName } from "../../contracts/subjects.ts";
 
+/**
+ * The subject prefix under which read-only users reach the JetStream API. Their clients use the standard prefix, and
+ * NATS rewrites it to this one.
+ */
+export const VIEWER_API_PREFIX = "$JS.view.API";
+
 const READ_REGEXP =
   /^\$JS\.API\.(?:DIRECT\.GET|STREAM\.MSG\.GET|STREAM\.INFO|CONSUMER\.CREATE|CONSUMER\.DELETE)\.([^.]+)/;
 
@@ -21,12 +27,13 @@ export function readOnlyUser({ user }: { readonly kind: string; readonly user?: 
   return user === READ_ONLY_USER || user?.endsWith(viewerUser("")) ? user : undefined;
 }
 
-/**
- * Whether a read-only login's request to `subject` would time out instead of getting a refusal. The login's account
- * maps the JetStream API to another prefix. The server's refusal names the mapped subject, so the client cannot match
- * it to the request.
- */
-export function isRefusedSilently(subject: string): boolean {
+/** Returns the subject that a client has sent, given the rewritten one that the server's refusal names. */
+export function subjectAsSent(denied: string): string {
+  return denied.startsWith(`${VIEWER_API_PREFIX}.`) ? API_PREFIX + denied.slice(VIEWER_API_PREFIX.length) : denied;
+}
+
+/** Whether the server refuses every read-only login this request, so that sending it would only fill the server's log. */
+export function isAlwaysRefused(subject: string): boolean {
   const [, stream] = READ_REGEXP.exec(subject) ?? [];
   return subject.startsWith(`${API_PREFIX}.`) &&
     !BUCKET_SPECS.some(({ confidential, name }) => !confidential && streamName(name) === stream);

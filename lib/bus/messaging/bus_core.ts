@@ -14,7 +14,7 @@ import { type ApiError, apiError, busError } from "../bus_error.ts";
 import { errors } from "../nats_core.ts";
 import { type Endpoints, requiresTls, type ResolvedBusOptions } from "../nats_settings.ts";
 import type { BusStatus } from "../port.ts";
-import { isRefusedSilently, ReadOnlyError, readOnlyUser } from "../read_only.ts";
+import { isAlwaysRefused, ReadOnlyError, readOnlyUser } from "../read_only.ts";
 import type { ReconnectPace } from "../connection/reconnect_pace.ts";
 import { type FirstConnection, Reconnector } from "../connection/reconnector.ts";
 import type { OutgoingRequest } from "../connection/request_inbox.ts";
@@ -155,7 +155,7 @@ export class BusCore {
   async request(request: BusRequest): Promise<Msg> {
     const { subject, what, isWrite = false, timeoutMs = this.options.bounds.requestTimeoutMs } = request;
     const viewer = readOnlyUser(this.options.auth);
-    if (viewer !== undefined && isRefusedSilently(subject)) throw new ReadOnlyError(what, viewer);
+    if (viewer !== undefined && isAlwaysRefused(subject)) throw new ReadOnlyError(what, viewer);
     this.requireConnected(what);
     this.expectAnswer();
     try {
