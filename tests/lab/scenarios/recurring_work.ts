@@ -1,5 +1,5 @@
 /**
- * Containers that work in runs: a worker that exits at a time limit, and the manual's nightly job.
+ * Containers that work in runs: a worker that exits at a time limit, and the nightly job in `examples/`.
  *
  * @module
  */
@@ -80,7 +80,27 @@ const routineExits: Scenario = {
   },
 };
 
-/** Types a command of the guide. One that only reads is repeated until it prints what the guide shows. */
+/** What an administrator types and sees: a first dump, a night whose dump fails, and the repair. */
+const NIGHTLY_SESSION = `\`\`\`console
+$ fleetctl apply -f shop.yaml
+fleetdeployment/shop created
+$ fleetctl wait deployment/shop --for condition=Ready
+fleetdeployment/shop condition met
+$ fleetctl logs ${DEVICE_ID} shop/dump
+wrote /dumps/….dump
+$ fleetctl status
+  deployment/shop: It is unhealthy on 1 of 1 device (DeploymentFailing)
+    Why:   ContainerUnhealthy on ${DEVICE_ID}: dump: is running, but its health check fails
+           See what it printed: fleetctl logs ${DEVICE_ID} shop/dump
+$ fleetctl logs ${DEVICE_ID} shop/dump --tail 1
+pg_dump: error: connection to server at "db" (…), port 5432 failed: FATAL:  database "postgres" does not exist
+$ fleetctl restart ${DEVICE_ID} shop/dump
+shop/dump restarted on ${DEVICE_ID}
+$ fleetctl logs ${DEVICE_ID} shop/dump --tail 1
+wrote /dumps/….dump
+\`\`\``;
+
+/** Types a command. One that only reads is repeated until it prints what is shown below it. */
 async function typeCommand(run: RunFleetctl, command: Command): Promise<void> {
   const [, ...args] = command.text.replace(/#.*/, "").trim().split(" ");
   let last = "";
@@ -91,29 +111,26 @@ async function typeCommand(run: RunFleetctl, command: Command): Promise<void> {
     assert(matches || mayTypeAgain(command, code));
     return matches;
   };
-  await waitUntil("the guide's output", isAsShown, NEWS_TIMEOUT_MS, 5_000).catch((cause) => {
+  await waitUntil("the shown output", isAsShown, NEWS_TIMEOUT_MS, 5_000).catch((cause) => {
     throw new Error(last, { cause });
   });
 }
 
 const nightlyJob: Scenario = {
   name: "nightly-job",
-  title: "the guide's job dumps a database, and a failed dump shows in the status until one succeeds",
+  title: "the example's job dumps a database, and a failed dump shows in the status until one succeeds",
   options: { setupOptions: "--podman --allow-exec" },
   tools: STACK_TOOLS,
   async run(lab) {
     await using stack = await RealStack.start(lab);
     await stack.push("db", "1");
-    const page = readPage("docs/guides/nightly-jobs.md").replaceAll("registry.example", stack.registry.host)
-      .replaceAll("till-1", DEVICE_ID).replace("[shops]", `[${GROUP}]`);
+    const manifest = readPage("examples/nightly_job.yaml").replaceAll("registry.example", stack.registry.host)
+      .replace("[shops]", `[${GROUP}]`);
+    await Deno.writeTextFile(`${lab.fleet.directory}/shop.yaml`, manifest);
     await withOperator(lab, async (fleetctl, run) => {
       const inJob = (script: string) => fleetctl("exec", DEVICE_ID, "shop/dump", "--", "sh", "-ec", script);
       const rename = (from: string, to: string) => inJob(`psql template1 -c 'alter database ${from} rename to ${to}'`);
-      for (const example of examplesOf(page)) {
-        if (example.kind === "file") {
-          await Deno.writeTextFile(`${lab.fleet.directory}/${example.name}`, example.text);
-          continue;
-        }
+      for (const example of examplesOf(NIGHTLY_SESSION).filter((example) => example.kind === "command")) {
         if (example.text.startsWith("fleetctl status")) {
           await rename("postgres", "renamed");
           // A later night comes: the last dump is old, and the script wakes up.
