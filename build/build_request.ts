@@ -11,7 +11,7 @@ import { type Architecture, ARCHITECTURES, version as versionText } from "../con
 import { isProgramName, type ProgramName, PROGRAMS } from "./programs.ts";
 import type { BuildForm } from "./stamp_bundle.ts";
 
-/** Where the deno that runs scripts stands on a device (docs/design/packaging.md#the-release-folder). */
+/** Where the deno that runs scripts stands on a device. */
 export const DEVICE_DENO_PATH = "/usr/lib/harmony-fleet/deno";
 
 const FORMS: readonly BuildForm[] = ["compiled", "script"];

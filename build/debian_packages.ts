@@ -1,5 +1,5 @@
 /**
- * Packs a release folder's updater and Deno as Debian packages (docs/design/packaging.md#upgrading-the-updater).
+ * Packs a release folder's updater and Deno as Debian packages (docs/design/decisions.md#upgrading-the-updater).
  *
  * @module
  */

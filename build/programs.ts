@@ -40,7 +40,7 @@ const AGENT_PERMISSIONS = [
 
 /*
  * The updater starts programs as root, which no permission of the runtime limits, and tells a living agent from a later
- * process by /proc, which the runtime opens only to a program with every permission (docs/design/security.md).
+ * process by /proc, which the runtime opens only to a program with every permission.
  * Its limits are those of its unit.
  */
 const UPDATER_PERMISSIONS = ["--allow-all"];

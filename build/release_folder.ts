@@ -1,5 +1,19 @@
 /**
- * Makes the release folder that install.sh takes (docs/design/packaging.md#the-release-folder).
+ * Makes the release folder that install.sh takes.
+ *
+ * install.sh must read it from any web server or USB stick, without JSON tools or a package manager. So each version is
+ * one plain folder, which has the manual and these files:
+ *
+ *     VERSION, SHA256SUMS    one line; the digests of all other files
+ *     release.json           the version, the Deno that bundled it, and each artifact with its size and digest
+ *     install.sh, control-plane.sh, copy-docker-data.sh
+ *     bin/ARCH/              compiled programs, if a base runtime was available, and the agent's block index
+ *     bin/aarch64/LARGE-PAGES    marks these programs as laid out for pages of up to 64 KiB
+ *     bin/script/            script builds, identical on all architectures
+ *     runtime/ARCH/          deno for the scripts, and the pinned nats-server
+ *     systemd/, containers/  the units; what starts, checks and stops containers
+ *     deb/                   Debian packages of the updater and the runtime, only with --deb
+ *     oci/                   the agent's artifacts as an OCI image layout
  *
  * @module
  */

@@ -1,6 +1,6 @@
 /**
  * Schedules the agent's rereads from NATS. The agent caches its own documents, the server addresses and the server's
- * time, and refreshes them now and then. See docs/design/connections.md#a-device-at-rest-holds-no-consumer.
+ * time, and refreshes them now and then. See docs/design/decisions.md#a-device-at-rest-holds-no-consumer.
  *
  * @module
  */

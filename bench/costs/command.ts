@@ -1,6 +1,14 @@
 /**
  * `./dev bench costs`: what everyday commands and dashboard pages cost, beside those of an earlier release.
  *
+ * It prints CPU time, peak RSS, bytes from NATS and round trips in sequence, and needs GNU time. Both builds read the
+ * same fleet side by side, across a link with a round trip of 20 ms. Changes are dry runs, and round trips are upper
+ * bounds.
+ *
+ * A page's row is what the page adds to a running dashboard. An open page is measured after its first load, for one to
+ * three minutes. That misses the rarest reads, so its row also counts the whole first load once in each of their
+ * periods. Keep the machine idle: 0.5.0 rests longer after a slow read, so load lowers the figures of its open pages.
+ *
  * @module
  */
 import { parseArgs } from "node:util";

@@ -1,5 +1,5 @@
 /**
- * `./dev bench fleet`: what a fleet costs its server and its operator. `docs/development/benchmarks.md` has the results.
+ * `./dev bench fleet`: what a fleet costs its server and its operator. `bench/README.md` has the methods.
  *
  * @module
  */

@@ -1,6 +1,10 @@
 /**
  * Generates `deploy/kubernetes/crds/` from the decoders: `./dev crds`.
  *
+ * A handwritten CRD would drift from the decoders, and the API server silently drops any status field that its CRD
+ * lacks. The price is that a check that is made in code must be restated in CEL. A few checks cannot be, and only the
+ * operator makes those.
+ *
  * @module
  */
 import { stringify } from "yaml";

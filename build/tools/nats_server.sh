@@ -6,6 +6,9 @@
 #   nats-server-oldest   2.10 for the conformance suites, if the first is newer
 #   nats-server-VERSION-goVERSION-ARCH
 #                        the very program that a release ships for an architecture
+#
+# Distributions keep a line of nats-server long after its makers have stopped patching it, and ours faces the internet.
+# So a release ships a pinned version. The server's TLS and HTTP code comes from Go, so Go's version is pinned too.
 # shellcheck shell=bash
 
 # The oldest that admits a device with a token.

@@ -257,7 +257,7 @@ export const containerUser: Decoder<string> = text({
 
 /**
  * The fields of a container. A new field needs a new schema version of desired-state entries: see
- * docs/development/architecture.md#a-field-of-a-container.
+ * CONTRIBUTING.md#a-field-of-a-container.
  */
 const containerShape = object({
   name: described("Unique within the deployment. Podman calls the container DEPLOYMENT.NAME.", containerName),

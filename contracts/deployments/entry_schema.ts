@@ -3,7 +3,11 @@
  *
  * An agent ignores the fields that it does not know, but it refuses an entry whose schema is newer than its own. So an
  * entry carries the highest schema that any of its fields needs, and no agent runs a workload without some of its
- * fields. To add a field, see docs/development/architecture.md#a-field-of-a-container.
+ * fields. To add a field, see CONTRIBUTING.md#a-field-of-a-container.
+ *
+ * A new field's schema is one above the highest in `SCHEMA_OF_RELEASE` of `tests/golden/entry_fields_test.ts`, so all
+ * new fields of a release share it. Set `DESIRED_ENTRY_SCHEMA_NEWEST` to the same number. A new value of an existing
+ * field needs a condition here too, as a colon in a device's path has.
  *
  * @module
  */

@@ -1,9 +1,11 @@
 /**
- * The document with which an administrator gives all devices new server addresses, a further CA, or both
- * (docs/design/connections.md#server-migration).
+ * The document with which an administrator gives all devices new server addresses, a further CA, or both.
  *
  * Its generation only rises, so a restored backup does not move devices back. Nothing is withdrawn by a timer: a person
  * withdraws the old settings, after looking at how many devices have moved.
+ *
+ * One document serves the whole fleet, so a device that joins later from an old image finds it too. It needs no waves,
+ * since each device tests it for itself. Devices poll it, because any device could forge a notice that goes to all.
  *
  * @module
  */

@@ -3,6 +3,10 @@
  * self-test report of the new agent (the candidate). `docs/reference/wire/documents.md` describes them for other
  * languages.
  *
+ * An attempt's UUID is bound to a digest of its whole canonical JSON, because programs that are older than its writer
+ * may parse and encode it again. A digest of the raw bytes would not survive that, and a digest of only the known
+ * fields would leave the newer fields unprotected.
+ *
  * @module
  */
 import {

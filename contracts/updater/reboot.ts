@@ -1,6 +1,10 @@
 /**
  * The documents of a reboot task. A reboot uses the same buckets, keys and status document as a system upgrade, so that
- * a device needs no further watch or permission. See docs/design/system-upgrades.md#reboots.
+ * a device needs no further watch or permission.
+ *
+ * People reboot the devices that are in trouble, such as those with a read-only disk. A reboot must still happen at
+ * most once, so it cannot depend on the ledger. Instead, the agent reports success if the device has booted since the
+ * task was created. Otherwise it asks the updater to end the present boot, by its boot ID, which is harmless to repeat.
  *
  * @module
  */

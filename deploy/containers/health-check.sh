@@ -6,6 +6,9 @@
 #
 # systemd runs this script before each of Podman's checks, and skips that check only on the exit code UNCHANGED. The
 # script never changes a container's status, so after any fault here, Podman checks and decides by itself.
+#
+# The agent cannot run the checks instead, because its sandbox forbids entering a container. The price of this script is
+# that it reads private files of Podman and crun. The lab's scenario health-checks notices if their format changes.
 
 set -eu
 export LC_ALL=C

@@ -1,8 +1,12 @@
 #!/bin/sh
-# Puts the packaged updater, units and Deno in service at boot (docs/design/packaging.md#upgrading-the-updater).
+# Puts the packaged updater, units and Deno in service at boot (docs/design/decisions.md#upgrading-the-updater).
 #
 # A smoke test runs them from unit files in /run, so a power cut ends the test and the device boots what it had. Only
 # when they have passed are they renamed into place. systemd runs `try`, and then `finish`, however `try` has ended.
+#
+# The takeover is a shell script, because it must work when the new updater or the new Deno does not. Every failure
+# costs one of three tries, because at boot, a bad build is hard to tell from a bad network or power supply. The test
+# protects against mistakes, and not against malice.
 
 set -eu
 umask 022

@@ -115,7 +115,10 @@ export async function claimStore(bus: Buckets, own: StoreId): Promise<StoreId> {
   return (await bucket.create(KEY, encode(claimed))).ok ? claimed : await claimStore(bus, own);
 }
 
-/** Makes `store` the active store, so that the operator processes that use it take over the fleet. */
+/**
+ * Makes `store` the active store, so that the operator processes that use it take over the fleet. The choice is no
+ * lease, because a forgotten operator could then take over with outdated resources.
+ */
 export async function activateStore(bus: Buckets, store: StoreId): Promise<void> {
   const bucket = await bus.bucket(BUCKETS.resources);
   // Forget what the operator last saw in Kubernetes. Someone might have removed a resource from the cluster while the

@@ -9,6 +9,10 @@
  * Even an online device can have such an old report. An agent sends its heartbeat before it corrects its reports, and a
  * restarted agent may report nothing until it has an entry.
  *
+ * So a device that reports anything else keeps what it runs until it is online and its wave has come. It then gets the
+ * latest secrets and labels, and needs a place in their round too. If that round is held, only a broken device goes on,
+ * with the stable ones.
+ *
  * @module
  */
 import { valuesDigest } from "../../contracts/containers/secrets.ts";

@@ -3,6 +3,8 @@
  * rollout is called a *round*. An edit for a single device needs no new round if the running round has not reached that
  * device yet.
  *
+ * If a whole group is offline, its new secret gets a round of its own when a device of the group returns.
+ *
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";

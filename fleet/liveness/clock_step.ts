@@ -3,7 +3,10 @@
  * time. After a backward jump, old and new timestamps cannot even be told apart.
  *
  * So the operator writes a marker into the heartbeat bucket when it notices a jump. Revision numbers only grow, so they
- * show which heartbeats came before the marker. See docs/design/control-plane.md#clock-steps.
+ * show which heartbeats came before the marker.
+ *
+ * The fleet keeps no time of its own that never steps. If the server once started with a wrong date, every stored time
+ * would then stay wrong.
  *
  * @module
  */

@@ -2,6 +2,9 @@
  * Revokes devices and lifts revocations. Also keeps revocations in force when a backup is restored. The auth callout
  * enforces revocations.
  *
+ * A revocation is a record and not an order to the server. So administrators need no login to the NATS system account,
+ * and a callout that was down catches up by itself.
+ *
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";

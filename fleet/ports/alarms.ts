@@ -1,6 +1,6 @@
 /**
  * Alarms report problems of the control plane. `fleet-operator` writes them, and `fleetctl status` shows them. An alarm
- * is rewritten while its cause lasts, and otherwise expires (docs/design/monitoring.md).
+ * is rewritten while its cause lasts, and otherwise expires.
  *
  * Alarms are stored in the NATS bucket for heartbeats, because even read-only users can read it. A standalone NATS
  * server also keeps that bucket in memory, so alarms work when the disk is full.

@@ -1,6 +1,9 @@
 /**
  * Which release a device should run, and with which artifact.
  *
+ * A release never changes a device's build type. Only the device knows whether the other type would run: a script needs
+ * a suitable Deno, and a compiled program needs a layout that suits the page size.
+ *
  * @module
  */
 import {

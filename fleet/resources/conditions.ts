@@ -118,7 +118,7 @@ export function nextConditions(
 /**
  * Adds the conditions that Helm and Flux read, by the rules of kstatus. These tools fail on `Stalled`, and wait on
  * `Reconciling` or on a `Ready` that is not true. They use whichever of `Stalled` and `Reconciling` they find first, so
- * a resource never has both. See docs/design/kubernetes.md#helm-flux-and-argo-cd.
+ * a resource never has both. `Stalled` makes the tools roll back, so it is kept for problems that need a person.
  */
 function withKstatus(stated: readonly ConditionInput[]): ConditionInput[] {
   const find = (type: ConditionType) => stated.find((condition) => condition.type === type);

@@ -3,6 +3,12 @@
  * *baseline*). Devices also go offline because of power cuts, network outages or shops closing. Without the comparison,
  * those would stop rollouts, and users would turn the protection off.
  *
+ * Once no device waits, no baseline shows how many devices come and go anyway. Only the silence of most devices is then
+ * evidence.
+ *
+ * A fix that does not cure the unhealthy devices of an unstable version gets `DevicesRestarting`, although it did not
+ * bring them down. The other holds are not urgent, so the page for that outage would otherwise end.
+ *
  * @module
  */
 import { instantAt } from "../../contracts/core/formats.ts";

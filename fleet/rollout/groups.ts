@@ -3,6 +3,10 @@
  * it, have crashed or have gone silent. Devices are judged in groups, such as by architecture, so that healthy devices
  * of one kind cannot hide the failures of another.
  *
+ * If one kind alone has a new agent, every device has a new workload, and that kind falls silent, only the agent is
+ * held. The workload may be at fault, but it can reach no more devices. A change that can still spread is held too,
+ * because the evidence would be the same if it harmed only that kind.
+ *
  * @module
  */
 import type { RolloutFacts } from "./change.ts";

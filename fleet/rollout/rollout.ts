@@ -1,6 +1,6 @@
 /**
  * Computes a rollout's next state. Checks the devices' results, decides whether the rollout must stop, updates its
- * phase, and lets the next devices start. See docs/design/rollouts.md.
+ * phase, and lets the next devices start. See fleet/rollout/README.md.
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * Reads the agent binaries in a release folder (docs/design/packaging.md), and verifies their checksums.
+ * Reads the agent binaries in a release folder (build/release_folder.ts), and verifies their checksums.
  *
  * @module
  */

@@ -2,6 +2,9 @@
  * Converts a Compose project to a `FleetDeployment`. The modules of this folder only translate. The decoder that
  * `apply` uses decides whether the result is valid.
  *
+ * Compose's reference implementation would have to be installed, and its output has lost the line numbers that our
+ * messages name. So this folder reads the format itself, and a test compares the two on generated projects.
+ *
  * @module
  */
 import { accepts } from "../../contracts/core/codec.ts";

@@ -1,7 +1,10 @@
 /**
  * Tells whether a cache that follows a watch is as fresh as a read would be. One request answers this for any number of
  * keys and callers. A watch delivers writes in order, so once it has reached the bucket's last write without skipping
- * any, it has delivered the newest value of every key. docs/design/control-plane.md#freshness-checks has the argument.
+ * any, it has delivered the newest value of every key.
+ *
+ * A watch can lag or die unnoticed, so a cache alone must never authorize a write. But reading each document before
+ * each write would triple the operator's requests.
  *
  * @module
  */

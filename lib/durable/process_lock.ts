@@ -80,7 +80,10 @@ function isAt(file: Deno.FsFile, path: string, { stat }: LockAccess): boolean {
   }
 }
 
-/** Opens the lock file. It falls back to read-only on a read-only disk: flock(2) does not need write access. */
+/**
+ * Opens the lock file. It falls back to read-only on a read-only disk: flock(2) does not need write access. For the
+ * same reason a new file gets mode 600, or any user could hold its lock.
+ */
 async function openLockFile(path: string, create: boolean): Promise<Deno.FsFile> {
   try {
     return await Deno.open(path, { read: true, write: true, create, mode: 0o600 });

@@ -1,6 +1,6 @@
 /**
  * Checks the logins of devices that authenticate with their own key, and registers the keys of new devices. The rules
- * are in `key_login_rules.ts`. See also docs/design/security.md#join-tokens.
+ * are in `key_login_rules.ts`.
  *
  * @module
  */

@@ -2,6 +2,9 @@
  * Generates the ids and receipts of new devices. A receipt is a signed text that a device presents at login to prove
  * its id. Ids and receipts are derived from a secret that all instances of the auth callout share.
  *
+ * So every try and every instance arrives at the same id, and no client can steer its id to an existing device. If a
+ * restore makes the server forget a device, the receipt tells that device from a stranger.
+ *
  * @module
  */
 import { Buffer } from "node:buffer";

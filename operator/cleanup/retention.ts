@@ -1,5 +1,5 @@
 /**
- * Defines what the cleanup must keep in each NATS bucket. See docs/design/control-plane.md#bounded-growth.
+ * Defines what the cleanup must keep in each NATS bucket.
  *
  * Deleting a key leaves a delete marker. Some markers are kept for as long as they are needed as proof:
  *
@@ -9,6 +9,12 @@
  *
  * A marker is also all that hides the key's earlier values when NATS rebuilds its index, as it may after a crash. So a
  * bucket keeps its other markers too while it has room, unless a value that returns is removed again or does no harm.
+ *
+ * Expiry could not replace the cleanup. An age limit would remove live values too, and a TTL for each message needs
+ * nats-server 2.11.
+ *
+ * A marker takes about 150 bytes. A daily schedule leaves half a megabyte of them in ten years, and an hourly one 13
+ * MiB.
  *
  * @module
  */

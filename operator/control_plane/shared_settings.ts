@@ -1,6 +1,9 @@
 /**
  * Some settings must be the same in all operator processes, or the processes would undo each other's writes. NATS
- * stores the settings in use. An operator whose settings differ stays on standby (docs/design/control-plane.md).
+ * stores the settings in use. An operator whose settings differ stays on standby.
+ *
+ * Normally the operator that started last wins, which keeps rolling restarts working. The source of groups is the
+ * exception, because a wrong source removes containers.
  *
  * @module
  */

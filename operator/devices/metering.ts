@@ -1,6 +1,5 @@
 /**
- * Tells an agent whether its link is metered, with a document called a metering order
- * (docs/design/connections.md#metered-links).
+ * Tells an agent whether its link is metered, with a document called a metering order.
  *
  * An order is stored only while the setting that the agent reports differs from `spec.metered`. So nothing is stored
  * once they agree, an agent without support for metering gets no order, and a lost order is written again.
@@ -9,6 +8,8 @@
  * agents and operators skip unknown keys in it. In `desired-state`, an older agent would count the order as a broken
  * entry. A bucket of its own, or a plain message, would need a new server configuration, and another device could forge
  * the message.
+ *
+ * Metering is a flag and not an interval, so that the safety rules have to hold for only one other pace.
  *
  * @module
  */

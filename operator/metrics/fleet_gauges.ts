@@ -3,6 +3,9 @@
  * processes report the same numbers, whatever their uptime. A metric label holds the name of a resource or site, or
  * one of a fixed set of words, never a device ID.
  *
+ * Prometheus's `increase()` misses whatever happened before a series began, and each new pod begins new series. So
+ * figures such as "failed in the last hour" are gauges too, and no alert depends on a counter.
+ *
  * @module
  */
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";

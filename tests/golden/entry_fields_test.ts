@@ -26,7 +26,7 @@ const RELEASED_SCHEMA = Math.max(...Object.values(SCHEMA_OF_RELEASE));
 const RECORDINGS = new URL("../compatibility/fixtures/", import.meta.url);
 const GOLDEN = "entry_fields.txt";
 const TABLE = "contracts/deployments/entry_schema.ts";
-const RECIPE = "docs/development/architecture.md#a-field-of-a-container";
+const RECIPE = "CONTRIBUTING.md#a-field-of-a-container";
 const IGNORABLE = "ignorable";
 
 /** One line for each need of each field that the decoder reads, such as `3 podmanV0.containers.healthCheck.restart if true`. */

@@ -1,5 +1,5 @@
 /**
- * A release folder for devices of the lab, in one form, as `./dev build` lays it out (`docs/design/packaging.md`).
+ * A release folder for devices of the lab, in one form, as `./dev build` lays it out (`build/release_folder.ts`).
  *
  * @module
  */

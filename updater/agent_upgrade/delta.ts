@@ -2,7 +2,7 @@
  * Assembles a candidate from seeds, which are files that the device already has, and downloads only the other blocks.
  *
  * A block is looked for at its own offset only: a compiled agent is an unchanged runtime followed by the program, so
- * nothing large ever moves (docs/design/downloads.md#delta-downloads).
+ * nothing large ever moves.
  *
  * A search for blocks that have moved within the program would seldom find one, because the minifier renames variables
  * throughout the program after most edits. Of 13 consecutive commits to the agent, 11 left no block intact.
@@ -10,6 +10,9 @@
  * The lab's scenario `compiled-good-upgrade` checks that Deno 2.6.8 leaves the runtime's bytes in place. No test does
  * so for Deno 2.9.6. On x86_64, with `deno` itself as the base runtime, adding 282 KiB of code changed the first block
  * and the last ten, out of 3,012.
+ *
+ * There is one block index for each binary, and not one patch for each pair of versions, because an index works from
+ * any earlier version and on any static host. zsync and casync would be additional programs on each device.
  *
  * @module
  */

@@ -1,6 +1,6 @@
 /**
  * Helps a new updater from a Debian package take over from the running one. `deploy/debian/takeover.sh` directs the
- * takeover (docs/design/packaging.md).
+ * takeover (docs/design/decisions.md#upgrading-the-updater).
  *
  * @module
  */

@@ -1,9 +1,11 @@
 /**
- * A record on disk: one checksummed document, replaced atomically (docs/design/agent-upgrades.md#the-journal).
+ * A record on disk: one checksummed document, replaced atomically.
  *
  * An upgrade must be able to record its end on a full disk, so the store keeps preallocated slots next to the file. A
  * slot is overwritten in place and renamed over the file, which needs no new blocks. Deleting one large file on demand
  * would not work: whatever is filling the disk would take the freed blocks first.
+ *
+ * A record with a newer schema counts as corrupt, because this updater might misread it.
  *
  * @module
  */

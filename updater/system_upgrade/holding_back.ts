@@ -1,6 +1,9 @@
 /**
  * Simulates a run of apt without the versions that the device has undone and must not install again.
  *
+ * If apt cannot repair unmet dependencies under the pins, the task goes without them, because the device could
+ * otherwise never install anything again.
+ *
  * @module
  */
 import { upgradeFailure } from "../../contracts/updater/ledger.ts";

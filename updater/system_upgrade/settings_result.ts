@@ -1,6 +1,9 @@
 /**
  * Decides what the fleet's settings mean for the result of a system upgrade. Pure.
  *
+ * A device does not know that it is a canary. So a device whose undone settings are held reports success, and adds
+ * whether the repository still offers that version. The operator then stops the task if the device is a canary.
+ *
  * @module
  */
 import { bounded } from "../../contracts/core/formats.ts";

@@ -11,6 +11,9 @@
  * New settings are simulated, downloaded and installed first, and the patches then go through the same three phases.
  * The patches can be planned only then, because a pin in the settings may forbid one of them.
  *
+ * The settings may also change apt's sources, for which the task has no package lists. So the patches use a copy of the
+ * earlier sources, and new sources take effect only in the next task.
+ *
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";

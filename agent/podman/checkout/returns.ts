@@ -4,6 +4,9 @@
  * A return aims for the volume as it was at the tree's departure. So each path gets the first content that was
  * displaced from it since that departure.
  *
+ * A device cannot tell an undo from a new version, so edits come back whenever the volume has had exactly this tree
+ * before. A rule for each file would let an old edit beat a new version that reverts only that file.
+ *
  * @module
  */
 import { parentsOf } from "../../../contracts/containers/container_formats.ts";

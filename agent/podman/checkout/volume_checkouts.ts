@@ -1,6 +1,15 @@
 /**
  * Brings volumes to the files of their `checkout`: reads the record, surveys the volume, and executes the plan.
- * `history.ts` defines the terms with an example, and `docs/design/containers.md` explains the design.
+ * `history.ts` defines the terms with an example.
+ *
+ * A mounted file cannot be replaced, so a checkout writes real files. Like Git, it touches only the paths whose digests
+ * change. The price is that devices with the same version can have different files.
+ *
+ * Podman's own upload leaves half a file when it is interrupted, and cannot delete. So a short-lived container mounts
+ * the volume and runs the host's own `sh`, and the application's image needs no shell.
+ *
+ * All containers that mount a checkout must carry the same files. Any change of the files thus stops them all, and no
+ * program sees a mix of two versions. The price is that each copy counts towards the workload's size.
  *
  * @module
  */

@@ -5,6 +5,9 @@
  * deleted straight afterwards. The files then last exactly as long as the container. This also works with a read-only
  * root file system, and for paths inside a volume.
  *
+ * Copying the files in afterwards would be a second step, which a power cut can skip. Bind mounts from the agent's
+ * folder would need cleaning up, and could not belong to the container's user.
+ *
  * @module
  */
 import { FILE_MODE_DEFAULT } from "../../../contracts/containers/container_settings.ts";

@@ -1,6 +1,9 @@
 /**
  * Reads and sets the addresses of containers on Podman's bridge networks.
  *
+ * Podman gives a container a new address at each start, but a program such as nginx looks a name up only once. So the
+ * agent assigns static addresses.
+ *
  * @module
  */
 import { list, map, nullable, object, optional } from "../../../contracts/core/codec.ts";

@@ -1,6 +1,9 @@
 /**
- * Obtains the layers that Podman lacks. It rebuilds a layer from a delta if it can, and downloads the layer otherwise
- * (docs/design/downloads.md#image-deltas).
+ * Obtains the layers that Podman lacks. It rebuilds a layer from a delta if it can, and downloads the layer otherwise.
+ *
+ * A delta reads the files that Podman has already unpacked, so a device keeps no archives. Podman knows layers by their
+ * compressed digests, and its own pull would download a rebuilt layer after all. So the agent completes such an image
+ * itself. Podman then checks no signature and learns no digest, so images that need either are pulled plainly.
  *
  * @module
  */

@@ -1,7 +1,7 @@
 /**
  * Downloads the layers of an image into Podman's storage, and resumes after a broken link, which Podman's own pull
  * cannot do. Podman's pull runs afterwards, and still decides what the image is and whether it may run
- * (docs/design/downloads.md#image-pulls). Only an image with layers from deltas is completed without that pull.
+ * (docs/design/decisions.md#downloads-resume). Only an image with layers from deltas is completed without that pull.
  *
  * The download runs in the agent's own process. A child process would release its memory when it ends, but the agent
  * would need the permission to start Deno, which amounts to all permissions. A worker thread leaves more memory

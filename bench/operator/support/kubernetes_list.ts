@@ -3,6 +3,8 @@
  * `./dev deno run -A bench/operator/support/kubernetes_list.ts [DEVICES]`. The ledger is in a real NATS server. The API server is a
  * stand-in within this process, because a real one needs 3 GiB and minutes to take 100,000 devices.
  *
+ * The figures in `bench/README.md` are with `--v8-flags=--max-semi-space-size=4,--max-old-space-size=256`.
+ *
  * @module
  */
 import process from "node:process";

@@ -3,9 +3,12 @@
  *
  * Kubernetes keeps no trace of deleted resources, so `fleet-operator` records in NATS each resource that it sees. A
  * missing resource counts as deleted only if its namespace, its CRD and etcd's history are unchanged. Its record is
- * then deleted too, which leaves a marker in NATS. See docs/design/kubernetes.md#telling-a-deletion-from-a-loss.
+ * then deleted too, which leaves a marker in NATS.
  *
  * Resource versions are compared as numbers, which works for custom resources in etcd.
+ *
+ * A finalizer would need the permission to change specs, and would block deletions while no operator runs. A ledger in
+ * the cluster would cover every restore of etcd, but the operator would then write more to the cluster than statuses.
  *
  * @module
  */

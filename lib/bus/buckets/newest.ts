@@ -1,6 +1,9 @@
 /**
  * Reads the newest message under a key or a filter. In a cluster any replica answers a direct get, even one that lags,
- * so programs ask the bucket's leader instead (docs/design/control-plane.md#reading-from-a-cluster).
+ * so programs ask the bucket's leader instead.
+ *
+ * The operator and `fleetctl` always do so, because an option for each call would only be something to forget. Such
+ * reads carry their values in base64, and fail during an election.
  *
  * @module
  */

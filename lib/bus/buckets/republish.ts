@@ -1,5 +1,5 @@
 /**
- * How a bucket announces its writes to devices (docs/design/connections.md#a-device-at-rest-holds-no-consumer).
+ * How a bucket announces its writes to devices (docs/design/decisions.md#a-device-at-rest-holds-no-consumer).
  *
  * @module
  */

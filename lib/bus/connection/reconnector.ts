@@ -3,6 +3,8 @@
  * and tries one server after another until a login succeeds. In a cluster it also leaves a server that is cut off. It keeps
  * time by the monotonic clock only.
  *
+ * The NATS package's own loop times its attempts by the wall clock, which steps on a device without a battery for it.
+ *
  * @module
  */
 import type { Authenticator } from "@nats-io/nats-core";

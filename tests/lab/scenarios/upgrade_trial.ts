@@ -4,6 +4,24 @@
  *
  * Each part ends with both devices patched, so `HARMONY_LAB_PARTS=outage,pin` can choose any of them.
  *
+ * - `network`: A package cuts the network. Three tasks of a weekly schedule undo it, reject it and hold it back.
+ * - `pin`: A pin in the settings frees the patch that was rejected with that package.
+ * - `outage`: NATS is away during the trial of good patches, first on the canary and then on the other device.
+ * - `hold`: A local hold delays a rollback, and the fault is repaired meanwhile.
+ * - `late-cut`: A package cuts the network once the agent is ready, on a canary that is not subscribed.
+ * - `late-link`: The canary connects late after each boot. It passes its long trial, and a prompt boot restores the
+ *   usual one.
+ * - `dead-containers`: A package breaks the container runtime.
+ * - `bad-settings`: Bad settings come with a good package.
+ * - `good-settings`: Good settings come with a bad package.
+ * - `updater`: A new updater is among the undone packages.
+ * - `full-disk`: The disk fills up during a trial, and then has too little space for the next one.
+ * - `power-cuts`: The power fails during dpkg, in each state of the guard, and after each step of one rollback.
+ *
+ * `network`, `outage`, `full-disk` and `power-cuts` also upgrade libc6 and systemd. The devices begin with the oldest
+ * versions on Debian's mirror, and the first of these parts brings the newest. Later parts repack those archives under
+ * a higher version.
+ *
  * @module
  */
 import { assertEquals } from "@std/assert";

@@ -1,6 +1,23 @@
 /**
  * Exports, restores and moves the data of a till, while a client outside the device judges it.
  *
+ * `HARMONY_LAB_PARTS` chooses among these parts:
+ *
+ * - `restore`: The older export meets the migration and the new checkout. It is imported twice, and undone. The host's
+ *   `tar` lists it.
+ * - `failed-job`: The migration fails on imported data, and `--undo` brings the till back.
+ * - `ctrl-c`: The administrator interrupts the copy, the download, the upload and the swap.
+ * - `link`: The link falls silent during the copy and the swap, until the till runs again. An upload loses the link for
+ *   good.
+ * - `agent`: The agent is killed during the copy, and in each half of the swap.
+ * - `full-disk`: The disk is too full to begin, or fills up during the copy, the unpacking and the swap.
+ * - `power-cuts`: The power fails during the copy, the upload and the unpacking, and between the renames in each half
+ *   of the swap.
+ * - `syncs`: The power fails just after each `sync` of an import. The scenario `volumes-before-syncs` cuts it just
+ *   before.
+ * - `move`: The till moves to a second device. Switching the first off stands in for revoking it, so this part must
+ *   come last.
+ *
  * @module
  */
 import { assert, assertEquals, assertMatch, assertNotEquals, assertStringIncludes } from "@std/assert";

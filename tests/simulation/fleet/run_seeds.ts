@@ -6,6 +6,10 @@
  *
  *     ./dev deno run -A tests/simulation/fleet/run_seeds.ts [--all] [--windows|--snapshots] [--plain] FOLDER 1000-1199 1234 ...
  *
+ * The model's devices run the agent's real workload loop on a fake Podman, while their heartbeats and agent upgrades
+ * are scripted. Half of the seeds deploy a stack of a server, a job and a client, and some keep spare devices in a
+ * drawer for weeks.
+ *
  * @module
  */
 import { cpuUsage } from "node:process";

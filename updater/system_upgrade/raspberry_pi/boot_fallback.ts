@@ -1,7 +1,6 @@
 /**
  * The {@link BootFallback} adapter for a Raspberry Pi: a copy of the boot files in a folder that `os_prefix` selects.
- * `config.txt` names that folder only while the copy is complete and on the disk
- * (docs/design/system-upgrades.md#the-raspberry-pis-boot-fallback).
+ * `config.txt` names that folder only while the copy is complete and on the disk.
  *
  * The updater's sandbox cannot write to the boot partition, so each write is a small script in a transient unit.
  *
@@ -15,6 +14,9 @@
  *
  * The firmware's `tryboot` would also catch a new kernel that does not work. But it needs a watchdog and recent
  * firmware, and every upgrade would depend on behaviour that only a real Pi can test.
+ *
+ * A device that cannot have a fallback is still upgraded. Refusing would leave it without security updates for good, to
+ * avoid a risk that lasts seconds.
  *
  * @module
  */

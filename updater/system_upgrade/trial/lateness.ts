@@ -1,6 +1,9 @@
 /**
  * Which trial a device gets if it connects late after a boot, and would otherwise undo every upgrade. Pure.
  *
+ * The old system gets the longer time too, so a bad package on a late device still becomes a suspect. The price is that
+ * a device which never connects within an hour has no protection.
+ *
  * @module
  */
 import type { LateTrial } from "../../../contracts/devices/upgrade_trial.ts";

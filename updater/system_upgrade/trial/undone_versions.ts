@@ -1,6 +1,9 @@
 /**
  * The rules for the package versions that a device has undone: which it suspects, rejects, holds back and forgets. Pure.
  *
+ * An outage that ends during a rollback looks just like a bad package, so it takes two such tasks to reject a version.
+ * Nobody knows which of their packages is at fault, so a change in apt's choice for any of them frees all.
+ *
  * @module
  */
 import { compareDebianVersions } from "../../../lib/debian_version.ts";
