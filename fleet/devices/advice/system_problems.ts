@@ -161,5 +161,5 @@ function obstacleStep({ obstacle, undone }: UpgradeTrial): string {
   const reason = obstacle?.reason;
   const step: string | undefined = OBSTACLE_STEPS[reason as TrialObstacleReason];
   if (step === TURN_OFF && undone !== undefined) return `only once the bad package is pinned or fixed, ${TURN_OFF}`;
-  return step ?? `look up ${reason} in docs/guides/upgrade-trial.md`;
+  return step ?? `look up ${reason} in docs/guides/system-upgrades.md`;
 }

@@ -111,7 +111,7 @@ export function registryLimitAdvice({ deployments, device }: DeviceDetails): Adv
     problem: `The registry ${registry} limits the device's pulls`,
     steps: [
       "wait: the device pulls again as soon as the registry allows",
-      "to avoid the limit, set a login or run a mirror at the site: see docs/guides/registries.md",
+      "to avoid the limit, set a login or run a mirror at the site: see docs/guides/networks.md",
     ],
   }));
 }

@@ -1,5 +1,5 @@
 /**
- * Runs the Keycloak commands of `docs/guides/identity.md`. Only the addresses and folders differ, and the services run
+ * Runs the Keycloak commands of `examples/keycloak.md`. Only the addresses and folders differ, and the services run
  * without systemd.
  */
 import { assertEquals, assertStringIncludes } from "@std/assert";
@@ -20,8 +20,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import { missingKeycloak, startKeycloak } from "./keycloak.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 
-const PAGE = await Deno.readTextFile(`${REPOSITORY_ROOT}/docs/guides/identity.md`);
-const SECTION = PAGE.slice(PAGE.indexOf("\n## Keycloak\n"));
+const PAGE = await Deno.readTextFile(`${REPOSITORY_ROOT}/examples/keycloak.md`);
 const missing = missingKeycloak();
 
 Deno.test({
@@ -42,7 +41,7 @@ Deno.test({
     `${deno} run -A build/main.ts --format script --deno ${deno} --version 1.0.0 --out ${release}`,
     REPOSITORY_ROOT,
   );
-  const [realm = "", init = "", enroll = "", install = ""] = [...SECTION.matchAll(/```sh\n(.*?)```/gs)].map((
+  const [realm = "", init = "", enroll = "", install = ""] = [...PAGE.matchAll(/```sh\n(.*?)```/gs)].map((
     [, text = ""],
   ) =>
     text.replaceAll("https://id.example.com", keycloak.url).replaceAll("nats.example.com", "127.0.0.1")

@@ -1,4 +1,4 @@
-/** Runs the pipeline step of `docs/guides/registries.md` in Bash, with the real `fleetctl`, NATS and registry. */
+/** Runs the pipeline step of `docs/guides/networks.md` in Bash, with the real `fleetctl`, NATS and registry. */
 import { assertEquals, assertMatch, assertNotMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
@@ -11,7 +11,7 @@ import { evolvingLayers } from "../../../testing/samples/layer_samples.ts";
 import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
 import { RealRegistry } from "../../../testing/servers/podman/real_registry.ts";
 
-const GUIDE = await Deno.readTextFile(new URL("../../../docs/guides/registries.md", import.meta.url));
+const GUIDE = await Deno.readTextFile(new URL("../../../docs/guides/networks.md", import.meta.url));
 const [STEP = "", ASK_HELPER = ""] = GUIDE.match(/(?<=```bash\n)[^`]+/g) ?? [];
 const hasTools = findServer("docker-registry") !== null && canRun("jq", ["--version"]);
 

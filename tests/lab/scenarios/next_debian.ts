@@ -22,7 +22,7 @@ import { writeDebianMirror } from "../release_upgrade.ts";
 import { assertEnd, type Scenario } from "../scenario.ts";
 
 const SETTINGS_GUIDE = "docs/guides/settings.md";
-const DEBIAN_13_GUIDE = "docs/guides/debian-13.md";
+const DEBIAN_13_GUIDE = "docs/guides/system-upgrades.md";
 const TASK_TIMEOUT_MS = 20 * 60_000;
 const SHUTDOWN_MAX_S = 30;
 
