@@ -1,4 +1,4 @@
-# Health checks for Argo CD, to merge into its ConfigMap: docs/guides/gitops.md
+# Health checks for Argo CD, to merge into its ConfigMap: docs/guides/kubernetes.md
 apiVersion: v1
 kind: ConfigMap
 metadata:

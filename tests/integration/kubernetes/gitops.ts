@@ -62,9 +62,9 @@ function untilConditions(server: ApiServer, fleet: ClusterFleet, kind: ResourceK
   );
 }
 
-test("the folders of docs/guides/gitops.md make one deployment for staging and one for production", async (server) => {
+test("the folders of docs/guides/kubernetes.md make one deployment for staging and one for production", async (server) => {
   await using fleet = await clusterFleet(server);
-  const page = await Deno.readTextFile(new URL("../../../docs/guides/gitops.md", import.meta.url));
+  const page = await Deno.readTextFile(new URL("../../../docs/guides/kubernetes.md", import.meta.url));
   const repository = `${server.directory}/repository-${fleet.namespace}`;
   for (const [, folder, name, text = ""] of page.matchAll(/```yaml\n# (fleet\/\w+)\/(\S+)\n([^`]*)/g)) {
     await Deno.mkdir(`${repository}/${folder}`, { recursive: true });
