@@ -5,7 +5,8 @@
 # Usage: health-check.sh CONTAINER-ID
 #
 # systemd runs this script before each of Podman's checks, and skips that check only on the exit code UNCHANGED. The
-# script never changes a container's status, so after any fault here, Podman checks and decides by itself.
+# script never changes a container's status, so after any fault here, Podman checks and decides by itself. When the
+# result changes, Podman thus repeats the check, so the change can show one timeout later.
 #
 # The agent cannot run the checks instead, because its sandbox forbids entering a container. The price of this script is
 # that it reads private files of Podman and crun. The lab's scenario health-checks notices if their format changes.

@@ -51,7 +51,8 @@ export interface DeviceLedger {
 
 /**
  * Reads a device's journal of agent upgrades, and verifies its size, checksum and fields. Only root can read the file on
- * a device. The updater need not be running. A device that has never upgraded has an empty journal.
+ * a device. The updater need not be running. A device that has never upgraded has an empty journal. A copy must be exact:
+ * even new line endings make it count as damaged.
  *
  * @param source The file's path, or its bytes. Default this device's journal
  * @throws {FleetError} `E_JOURNAL_CORRUPT` if it is damaged or of a newer schema; `E_FS_EACCES` without permission;

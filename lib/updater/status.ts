@@ -17,7 +17,8 @@ import { exchange } from "../unix_exchange.ts";
 
 /**
  * Asks the updater for the state that `fleet-updater status` shows. The call changes nothing, and works during an
- * upgrade. On a device, only root and the agent's account can connect.
+ * upgrade. On a device, only root and the agent's account can connect. Deno needs `--allow-read=SOCKET`,
+ * `--allow-write=SOCKET` and `--allow-net=unix:SOCKET`, where `SOCKET` is the socket's path.
  *
  * @param socket The updater's socket. Default this device's
  * @param options `timeoutMs` limits the whole call, by default to 15 s. `signal` abandons it

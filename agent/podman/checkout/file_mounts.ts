@@ -5,6 +5,9 @@
  * starts containers without the agent, at boot and after a crash. So the mount's source is not the file's path in the
  * volume, but a hard link beside the volume's data, which no container can replace.
  *
+ * The price shows when another deployment replaces the file, as `sed -i` does. The container then keeps the old file
+ * until the agent starts it again, and the old file becomes a saved edit.
+ *
  * @module
  */
 import type { ContentVolume } from "../../../contracts/containers/container_content.ts";
