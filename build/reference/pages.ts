@@ -9,6 +9,7 @@ import { readdirSync } from "node:fs";
 import { commandBlocks } from "./commands.ts";
 import { containerBlocks } from "./containers.ts";
 import { metricBlocks } from "./metrics.ts";
+import { problemBlocks } from "./problems.ts";
 import { resourceBlocks } from "./resources.ts";
 import { settingBlocks } from "./settings.ts";
 import { wireBlocks } from "./wire.ts";
@@ -23,7 +24,15 @@ const BLOCK_REGEXP = /^(<!-- generated: (.+) -->\n)[^]*?^(<!-- end -->)$/gm;
  * @throws {Error} unless every block is on exactly one page
  */
 export function generatedPages(): Map<string, string> {
-  const subjects = [commandBlocks, containerBlocks, metricBlocks, resourceBlocks, settingBlocks, wireBlocks];
+  const subjects = [
+    commandBlocks,
+    containerBlocks,
+    metricBlocks,
+    problemBlocks,
+    resourceBlocks,
+    settingBlocks,
+    wireBlocks,
+  ];
   const unplaced = new Map(subjects.flatMap((blocks) => Object.entries(blocks())));
   const fill = (_: string, start: string, name: string, end: string) => {
     const block = unplaced.get(name);
