@@ -5,6 +5,13 @@
  * Any container can be a server, because `dependsOn` is optional. The exception is a job that the client has waited
  * for, since that job has ended before the client starts. This module has no side effects.
  *
+ * A client also exits if its new server is broken, and the agent cannot tell the two cases apart. So an excused exit
+ * does not count in the change's favour either: the operator starts the device's soak over from `excusedExitAt`.
+ *
+ * A container with the restart policy `no` is never excused, because nothing would start it again. If a change replaces
+ * both a server and its client, the client must still pass the startup check after its last excused exit. The price is
+ * that a broken client is rolled back only a minute after its server has started.
+ *
  * @module
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";

@@ -2,6 +2,9 @@
  * Decides which new containers get extra time for their first health check, because they may be migrating data. A
  * rollback during that time would start the old program on half-migrated data. This module does no I/O.
  *
+ * A newer version waits until the startup check has ended, so that it interrupts no migration. Only an exit of the
+ * container, an undo or the removal of the deployment ends the wait sooner.
+ *
  * @module
  */
 import { containerContent } from "../../../contracts/containers/container_content.ts";

@@ -1,6 +1,9 @@
 /**
  * Plans how a deployment switches from its current workload (its set of containers) to another. Does no I/O.
  *
+ * A deployment's first workload has no old containers to bring back. If one of its containers fails, the others keep
+ * running.
+ *
  * @module
  */
 import { containerContent, sameContainers } from "../../../contracts/containers/container_content.ts";

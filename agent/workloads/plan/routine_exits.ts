@@ -2,6 +2,10 @@
  * Decides whether a container's exit is routine, and so is no crash. Queue workers commonly exit with code 0 at a time
  * limit, and rely on their restart policy. This module has no side effects.
  *
+ * A routine exit counts in the container's `restarts`, but the deployment stays `ready` while the health check starts
+ * again. A soak whose time is up meanwhile waits for that check, and another exit before the check has passed is a
+ * crash. So is an exit whose code is missing from Podman's events.
+ *
  * @module
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";

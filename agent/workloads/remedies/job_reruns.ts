@@ -2,6 +2,8 @@
  * Runs old jobs once more after an abandoned change, as `../plan/plan_reruns.ts` decides. No step waits for a job, so a
  * rerun never delays the agent's stop. The next agent process finds the job's copy, and goes on.
  *
+ * The original keeps its exit code 0, so a copy that fails cannot keep the application down, not even after a reboot.
+ *
  * @module
  */
 import type { Clock } from "../../../lib/deadline.ts";

@@ -1,6 +1,10 @@
 /**
  * Connects exports and imports of volumes to the workload loop. It admits one transfer at a time, watches a deployment
- * that starts after one, and clears up after transfers. `docs/design/containers.md` explains the design.
+ * that starts after one, and clears up after transfers.
+ *
+ * A copy of a running database is not consistent, so a transfer stops the deployment, but only for one local step.
+ * Sending, receiving and unpacking happen before or after that stop. A slow link therefore adds no downtime, and no
+ * command can leave an application stopped. The price is disk space for a second copy of the data.
  *
  * @module
  */

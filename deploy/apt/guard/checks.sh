@@ -1,5 +1,8 @@
 # The checks of a trial: the agent becomes ready, NATS answers, containers start, and apt could fetch a correction. Each
 # sets $cause if it fails.
+#
+# Some container must start, but it need not be healthy, or an outage of a cloud service would undo patches. Only the
+# fleet's own index is fetched, because a vendor's outage must not undo settings.
 
 # How long either set of files has for the first round, in seconds. The time counts from the start of the guard's service,
 # which is among the first units of a boot. The lab lowers it.

@@ -1,5 +1,7 @@
 # The second round of a trial's checks. A pass counts only once the boot has settled, because a service that starts late,
 # such as a VPN client, may still take the network away.
+#
+# A fault that shows still later, as when a DHCP lease ends, passes.
 
 # Waits two minutes, or a third of a shorter trial, and sets $check_end for the second round. The lab sets SETTLE_SECONDS
 # where a boot is meant to pass.

@@ -1,6 +1,6 @@
 #!/bin/sh
 # The guard of the settings package. It saves the device's own files, puts settings from a task on trial at the next boot,
-# and undoes them if they cut the device off (docs/design/system-upgrades.md#the-trial-of-settings).
+# and undoes them if they cut the device off (docs/design/decisions.md#a-shell-script-guards-settings-and-packages).
 #
 # build-settings.sh joins this script and its parts, and makes that each maintainer script of the package. The preinst
 # also copies itself to $GUARD, from where systemd runs "guard.sh watch", and the updater runs "guard.sh retry TASK".

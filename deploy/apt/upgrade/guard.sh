@@ -1,6 +1,6 @@
 #!/bin/sh
 # The guard of a system upgrade. It keeps the system before dpkg runs, puts the new one on trial at the next boot, and goes
-# back if that cuts the device off (docs/design/system-upgrades.md#the-trial-of-packages).
+# back if that cuts the device off (docs/design/decisions.md#a-shell-script-guards-settings-and-packages).
 #
 # The updater carries this script, joined with its parts, and runs "keep TASK [long]", "finish", "drop" and "obstacle". The script
 # copies itself to $UPGRADE_GUARD, which no settings package touches, and systemd runs "guard.sh watch" from there.

@@ -2,6 +2,9 @@
 #
 # dpkg replaces a file by renaming another over it. So a tree of hard links keeps the old /usr without copying it, and one
 # rename brings all of it back. The same goes for dpkg's database. Every step of a rollback can be repeated.
+#
+# Of /var, only the notes of apt and the maintainer scripts return, such as debconf's answers. Without those, the next
+# installation would take an undone step for root's own choice, and might not enable a service.
 
 # Only root may enter these folders, because they hold setuid programs whose flaws the upgrade fixes.
 KEPT=/.harmony-fleet-kept

@@ -2,6 +2,9 @@
  * Backs up and restores all buckets. A backup is a folder with one archive per bucket, a copy of the keys, and a
  * manifest that is written last.
  *
+ * Each archive is a snapshot of a stream. Writing the values again would change the revisions and receive times on
+ * which the operator relies.
+ *
  * @module
  */
 import { createHash } from "node:crypto";
