@@ -26,7 +26,7 @@ import {
   hasLoopbackName,
   isForApi,
   proxiedPerson,
-  targetOf,
+  sentPath,
 } from "./guards.ts";
 import type { Caller, HelpDesk } from "./model/help_desk.ts";
 import type { LiveFleet } from "./model/live_fleet.ts";
@@ -87,9 +87,9 @@ export class Gate {
 
   async #answerProgram(request: Request, live: LiveFleet | undefined): Promise<Response | Refusal> {
     if (!this.#acceptsHost(request)) return errorResponse({ status: 421, code: "E_USAGE", message: FOREIGN_HOST });
-    const target = targetOf(request);
+    const path = sentPath(request);
     // The document says nothing about the fleet, and tells a program how to send its token.
-    if (target === OPENAPI_PATH && request.method === "GET") {
+    if (path === OPENAPI_PATH && request.method === "GET") {
       return new Response(this.#openApi, { headers: { "content-type": "application/json" } });
     }
     const token = bearerToken(request);
@@ -97,13 +97,13 @@ export class Gate {
     const facts = key === undefined ? undefined : await this.rules.factsOf(key, live);
     const admission = admitProgram(token, facts, live?.fleet.nowMs() ?? Infinity);
     if (admission.kind === "refused") return admission.refusal;
-    return await answerApi(this.#enter(admission.rule, live, "api"), request, target);
+    return await answerApi(this.#enter(admission.rule, live, "api"), request, path);
   }
 
   async #answerPerson(request: Request, live: LiveFleet | undefined): Promise<Response | Refusal> {
     const { helpDesk, requireAccessRules = false } = this.#options;
     const isRead = request.method === "GET" || request.method === "HEAD";
-    if (isRead && OPEN_PATHS.includes(targetOf(request))) return await this.#fleetPages(request, undefined);
+    if (isRead && OPEN_PATHS.includes(sentPath(request))) return await this.#fleetPages(request, undefined);
     if (!this.#acceptsHost(request)) return new Response(`${FOREIGN_HOST}\n`, { status: 421 });
     const { name, unproven } = proxiedPerson(request, helpDesk?.proxySecret);
     const facts = name === undefined ? undefined : await this.rules.factsOf(accessRuleKey(name), live);

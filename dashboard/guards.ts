@@ -37,9 +37,9 @@ export const requireSameOrigin: MiddlewareHandler = async (c, next) => {
   return problem === undefined ? await next() : c.text(`${problem}\n`, 403);
 };
 
-/** The path and query of a request as they were sent. `URL` would resolve dot segments and backslashes. */
-export function targetOf({ url }: Request): string {
-  return url.replace(/^[^/]*\/\/[^/]*/, "");
+/** The path of a request as it was sent. `URL` would resolve dot segments and backslashes. */
+export function sentPath({ url }: Request): string {
+  return url.replace(/^[^/]*\/\/[^/]*/, "").replace(/\?.*/s, "");
 }
 
 /**
@@ -47,8 +47,7 @@ export function targetOf({ url }: Request): string {
  * no login, and may read an odd path or host differently than this server does. So only plain requests get pages.
  */
 export function isForApi(request: Request): boolean {
-  const [sent = ""] = targetOf(request).split("?", 1);
-  const path = sent.replaceAll(/%([0-7][0-9a-f])/gi, (_, hex) => String.fromCharCode(parseInt(hex, 16)));
+  const path = sentPath(request).replaceAll(/%([0-7][0-9a-f])/gi, (_, hex) => String.fromCharCode(parseInt(hex, 16)));
   const isOdd = /^(?!\/)|\/\/|[\\#]|\/\.\.?(?:[/;]|$)/.test(path) || /[/\\?#]/.test(request.headers.get("host") ?? "");
   return isOdd || !URL.canParse(request.url) || /^\/api(?:[/;]|$)/i.test(path);
 }

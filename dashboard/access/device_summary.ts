@@ -136,7 +136,9 @@ function problemsOf(row: ResourceRow<Device>, state: DeviceState): Problem[] {
       // A finding's text ends where it would count its devices. Only silence has none.
       const what = `${PROBLEM_RECORDS[code].finding?.what ?? "No heartbeats arrive from"} this device`;
       const message = bounded(printable(withCause(what, OWN_DETAILS.has(code) ? detail : undefined)));
-      return defined({ code, message, since });
+      // Without a stored heartbeat, nothing tells when the silence began.
+      const isUndated = code === "DevicesSilent" && row.heartbeatAtMs === undefined;
+      return defined({ code, message, since: isUndated ? undefined : since });
     });
   const failing = (row.deployments ?? []).flatMap((report) => deploymentProblem(report) ?? []);
   if (state !== "down" || failing.length > 0) return [...own, ...failing];

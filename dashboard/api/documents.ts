@@ -55,7 +55,7 @@ export const DOCUMENTS = {
     isComplete: described("False while data that could reveal more findings is unread. Ask again soon.", flag),
     devices: count("The number of devices that are not retired."),
     health: described(
-      "How many devices have each 'health'.",
+      "How many devices have each 'health', as the operator last judged it. The finding OperatorDown outdates that.",
       object({ up: integer(0), down: integer(0), silent: integer(0), excused: integer(0) }),
     ),
     findings: described(

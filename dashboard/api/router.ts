@@ -33,11 +33,10 @@ export function errorResponse({ code, message, status }: ApiError, headers: Reco
 }
 
 /**
- * @param target The path and the query, as they were sent
+ * @param path As it was sent
  * @throws {FleetError} `E_USAGE` for invalid input, or whatever the route throws
  */
-export async function answerApi(fleet: ScopedFleet, request: Request, target: string): Promise<Response> {
-  const [path = ""] = target.split("?", 1);
+export async function answerApi(fleet: ScopedFleet, request: Request, path: string): Promise<Response> {
   const matches = PATTERNS.filter(({ pattern }) => pattern.test(path));
   const match = matches.find(({ route }) => route.method === request.method);
   if (matches.length === 0) {
@@ -50,8 +49,7 @@ export async function answerApi(fleet: ScopedFleet, request: Request, target: st
     return errorResponse({ status: 405, code: "E_USAGE", message }, { allow });
   }
   const { pattern, route } = match;
-  const query = new URLSearchParams(target.slice(path.length));
-  const { input, name } = await readInput(route, request, query, pattern.exec(path)?.[1]).catch((error) => {
+  const { input, name } = await readInput(route, request, pattern.exec(path)?.[1]).catch((error) => {
     throw isFleetError(error, "E_DECODE") ? inputError(error.message) : error;
   });
   const answer = await route.handle(fleet, input, name);
@@ -62,7 +60,8 @@ export async function answerApi(fleet: ScopedFleet, request: Request, target: st
   }
 }
 
-async function readInput({ input, method }: Route, request: Request, query: URLSearchParams, device?: string) {
+async function readInput({ input, method }: Route, request: Request, device?: string) {
+  const query = new URLSearchParams(/\?.*/s.exec(request.url)?.[0]);
   const name = device === undefined ? "" : deviceId(device, "name");
   if (method === "GET") return { name, input: decodeStrictly(input, queryValues(input, query)) };
   decodeStrictly({}, Object.fromEntries(query));

@@ -6,6 +6,7 @@ import { LogService } from "../../../agent/logs/log_service.ts";
 import { serveRestarts } from "../../../agent/workloads/loop/restart_service.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { RestartAnswer, RestartTarget } from "../../../contracts/history/restart.ts";
+import { usageSubject } from "../../../contracts/subjects.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
@@ -19,7 +20,7 @@ import { startProxy } from "./login_proxy.ts";
 const INFO = JSON.parse(await Deno.readTextFile(new URL("../../golden/wire/device_info.json", import.meta.url)));
 const ID = "till-00002";
 const OWN_FORM = { "sec-fetch-site": "same-origin" };
-const BUTTONS = "main form, [href*='/logs'], [href*='/actions/']";
+const BUTTONS = "main form, [href*='/logs'], [href*='/usage'], [href*='/actions/']";
 const NGINX = findServer("nginx");
 
 /** A page on another port of loopback, as `fleetctl port-forward` serves one. It keeps the headers that it gets. */
@@ -163,6 +164,17 @@ browserTest("a device's page", async (page, t) => {
     await page.getByLabel("Previous boot").check();
     await click("Read again");
     await sees(page, ".log", "kernel of last boot");
+  });
+
+  await t.step("measures the containers' usage when asked", async () => {
+    await open(`/devices/${ID}`);
+    await report({ logs: true, hostLogs: true, restart: true, usage: true });
+    const containers = [{ deployment: "timetable", name: "app", cpuMillicores: 970 }];
+    const answer = JSON.stringify({ schema: 1, at: new Date().toISOString(), containers });
+    bus.core.connection.subscribe(usageSubject(ID), { max: 1, callback: (_error, ask) => void ask.respond(answer) });
+    await bus.flush(30_000);
+    await click("CPU and memory");
+    await sees(page, "#containers tr:has-text('timetable/app')", "97.0%", "unknown");
   });
 
   await t.step("restarts only after a confirmation from its own page, and records the author", async () => {
