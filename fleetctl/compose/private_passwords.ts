@@ -1,6 +1,6 @@
 /**
  * Keeps the passwords that are not in Git out of a manifest. A password that Git has is no more public in a manifest,
- * so it only gets a note.
+ * so it only gets a note. Many published files have sample passwords, and refusing those would teach users to waive.
  *
  * @module
  */

@@ -5,6 +5,8 @@
  * A device logs in with its own key, or with a token from an OpenID issuer. The two ways are independent: for example,
  * logins by key still work while the issuer is down.
  *
+ * The NATS server must have its accounts in its configuration file. The callout does not work in NATS's operator mode.
+ *
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";

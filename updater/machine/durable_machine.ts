@@ -7,6 +7,9 @@
  *
  * Each effect handles its own timeout, so a restart cannot lose a timeout, and tests have no scheduler to mock.
  *
+ * A library such as xstate would guarantee neither that a transition is on disk before its effect runs, nor that every
+ * case, including recovery, can be listed and crashed in a test.
+ *
  * @module
  */
 import { FleetError } from "../../contracts/core/errors.ts";

@@ -5,6 +5,8 @@
  * pasta's command-line options could set a default route instead, but they would apply to neither existing containers
  * nor bridge networks.
  *
+ * A program that reads `resolv.conf` only once keeps its old name servers until somebody restarts it.
+ *
  * @module
  */
 import { existsSync } from "node:fs";

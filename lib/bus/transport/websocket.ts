@@ -40,7 +40,7 @@ export class HttpRefusal extends Error {
 /**
  * Asks a proxy to connect `conn` to `hostAndPort`.
  *
- * @param proxy Its login is sent, if it has one
+ * @param proxy Its login, if any, is sent by Basic authentication. A proxy that demands NTLM or Kerberos needs a relay
  * @throws {HttpRefusal} or any error of the connection
  */
 export async function openTunnel(conn: ByteStream, proxy: URL, hostAndPort: string): Promise<void> {
