@@ -4,8 +4,7 @@ import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { findProgram } from "../../../testing/find_program.ts";
 import { runProgram, tryProgram } from "../../../testing/run_program.ts";
 import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
-import { type ServerProcess, startServerProcess } from "../../../testing/servers/artifacts/server_process.ts";
-import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
+import { movedTo, startShippedSite } from "../../../testing/servers/artifacts/shipped_site.ts";
 import { firstInstall, InstallSandbox } from "../../e2e/install/install_sandbox.ts";
 
 const nginx = findServer("nginx");
@@ -13,40 +12,16 @@ const ignore = nginx === null || ["gpg", "gpg-agent", "apt-ftparchive", "openssl
 const skipped = ignore ? " (skipped: needs nginx, gpg, gpg-agent, apt-utils and openssl)" : "";
 const PROFILE = "etc/NetworkManager/system-connections/shop.nmconnection";
 
-/** Reads a file of the project, with the server's paths moved into the sandbox. */
-function readMoved(world: InstallSandbox, path: string): string {
-  return Deno.readTextFileSync(`${REPOSITORY_ROOT}/${path}`)
-    .replaceAll(/\/(?=srv\/harmony-fleet|etc\/nginx\/|etc\/harmony-control\/)/g, `${world.directory}/`);
-}
-
-async function startSite(world: InstallSandbox): Promise<ServerProcess> {
-  const authority = await createTestAuthority();
-  const { cert, key } = await authority.issue();
-  await world.write(world.path("ca.pem"), authority.caCert);
-  await world.write(world.path("etc/harmony-control/nats-1/cert.pem"), cert);
-  await world.write(world.path("etc/harmony-control/nats-1/key.pem"), key);
-  const site = readMoved(world, "deploy/nginx/harmony-fleet.conf")
-    .replace("listen 443", `listen unix:${world.path("s")}`).replace("listen [::]:443 ssl;", "");
-  const folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${name};`);
-  const config = world.path("etc/nginx/nginx.conf");
-  await world.write(
-    config,
-    `daemon off; master_process off; pid pid; error_log stderr; events {} http { access_log off; ${
-      folders.join(" ")
-    }\n${site}}`,
-  );
-  const command = [`${nginx}`, "-p", world.directory, "-c", config, "-e", "stderr"];
-  return await startServerProcess(world.directory, command, world.path("s"));
-}
-
 async function followGuide(world: InstallSandbox): Promise<void> {
   const options = {
     cwd: world.directory,
     env: { GNUPGHOME: world.path("keys"), APT_CONFIG: world.path("apt.conf") },
   };
-  const section = readMoved(world, "docs/guides/settings.md").split("### Ship a password or a key")[1] ?? "";
+  const guide = movedTo(world.directory, Deno.readTextFileSync(`${REPOSITORY_ROOT}/docs/guides/settings.md`));
+  const section = guide.split("### Ship a password or a key")[1] ?? "";
   const [onServer = "", onDevice = ""] = Array.from(section.matchAll(/```sh\n([^]*?)```/g), ([, commands]) => commands);
-  await using site = await startSite(world);
+  await using site = await startShippedSite(`${nginx}`, world.directory);
+  await Deno.mkdir(world.path("etc/nginx"));
   await world.write(world.path("srv/harmony-fleet/1.0.0/VERSION"), "1.0.0");
   await world.write(world.path("settings/control"), "Maintainer: t\nDescription: t\n");
   await world.write(world.path("settings/files", PROFILE), "[wifi-security]\npsk=opens-every-shop\n");

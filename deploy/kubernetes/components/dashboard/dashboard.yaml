@@ -61,7 +61,8 @@ spec:
   policyTypes: [Ingress, Egress]
   # kustomization.yaml fills this in.
   egress: []
-  # The page has no login, so only a login proxy in this namespace may reach it.
+  # The page has no login, so only a login proxy in this namespace may reach it. A policy cannot tell the API from the
+  # pages, so programs go through that proxy too: docs/guides/access.md.
   ingress:
     - from:
         - podSelector:
