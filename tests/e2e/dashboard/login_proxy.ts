@@ -5,12 +5,20 @@
  */
 import { startServerProcess } from "../../../testing/servers/artifacts/server_process.ts";
 
-/** Starts nginx with the users `desk` and `süd`. With `proxySecret`, it also gets the lines for a help desk. */
+function nginxBlockOf(guide: string): string {
+  const page = Deno.readTextFileSync(new URL(`../../../docs/guides/${guide}`, import.meta.url));
+  return /(?<=```nginx\n)[^`]+/.exec(page)?.[0] ?? "";
+}
+
+/** The manual's `location` with a login. With `proxySecret`, it also has the lines that name the person. */
+export function loginLocation(proxySecret?: string): string {
+  const added = proxySecret === undefined ? "" : nginxBlockOf("access.md").replace("SECRET", proxySecret);
+  return nginxBlockOf("monitoring.md").replace("}", () => `${added}}`);
+}
+
+/** Starts nginx with that location, and the users `desk` and `süd`. */
 export async function startProxy(program: string, directory: string, upstream: string, proxySecret?: string) {
-  const manual = await Deno.readTextFile(new URL("../../../docs/guides/monitoring.md", import.meta.url));
-  const [plain = "", forHelpDesk = ""] = manual.match(/(?<=```nginx\n)[^`]+/g) ?? [];
-  const added = proxySecret === undefined ? "" : forHelpDesk.replace("SECRET", proxySecret);
-  const location = plain.replace("}", () => `${added}}`);
+  const location = loginLocation(proxySecret);
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${name};`);
   await Deno.writeTextFile(`${directory}/fleet.htpasswd`, "desk:{PLAIN}secret\nsüd:{PLAIN}secret\n");
   await Deno.writeTextFile(
