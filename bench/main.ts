@@ -8,6 +8,7 @@ import { REPOSITORY_ROOT } from "../build/bundle.ts";
 import { sourcePaths } from "../build/source_tree.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "./measure/bench_directory.ts";
 import { runRound } from "./measure/bench_round.ts";
+import { benchApi } from "./costs/api_command.ts";
 import { benchCosts } from "./costs/command.ts";
 import { benchDelta } from "./artifacts/delta/command.ts";
 import { benchForward } from "./device/forward/command.ts";
@@ -22,6 +23,7 @@ import { renderJson, renderTable } from "./measure/render_figures.ts";
 const USAGE = `usage: ./dev bench [NAME...] [OPTIONS]
        ./dev bench fleet [OPTIONS]    whole fleets; see fleet --help
        ./dev bench costs [OPTIONS]    everyday commands and pages, next to the last release; see costs --help
+       ./dev bench api [DEVICES]      the API and a scoped page, next to fleetctl; default: 20000 devices
        ./dev bench delta              delta downloads, next to zsync and casync if they are installed
        ./dev bench image-deltas [SAMPLE...]
                                       image deltas, next to rdiff and xdelta3 if they are installed
@@ -141,6 +143,7 @@ function complain(text: string): void {
 async function main(args: readonly string[]): Promise<number> {
   if (args[0] === "fleet") return await benchFleet(args.slice(1), { write, complain });
   if (args[0] === "costs") return await benchCosts(args.slice(1), { write, complain });
+  if (args[0] === "api") return await benchApi(args.slice(1), { write, complain });
   if (args.includes("--help")) return write(USAGE), 0;
   if (args[0] === "rest") return await benchRest(args.slice(1), write);
   if (args[0] === "image-deltas") return await benchImageDeltas(args.slice(1), write);

@@ -81,6 +81,14 @@ export class MeteredDashboard {
     return used();
   }
 
+  /** What the dashboard uses while some requests are made, once it has finished the earlier ones. */
+  async measure(requests: () => Promise<void>): Promise<Cost> {
+    await this.untilIdle();
+    const used = this.#measureFromNow();
+    await requests();
+    return used();
+  }
+
   /** Polls a page as a browser does, until `ended` resolves. All but the memory is per minute. */
   async keepOpen(path: string, ended: Promise<unknown>): Promise<Cost> {
     const [used, startedS] = [this.#measureFromNow(), nowS()];
