@@ -10,7 +10,7 @@ import { FIRST_ADDRESS as SERVER } from "./lab_network.ts";
 import { buildRelease } from "./lab_release.ts";
 import { type } from "./root_shell.ts";
 
-const SERVER_NAME = "nats.test";
+export const SERVER_NAME = "nats.test";
 
 interface LabSite {
   /** Root's shell on it has a working `fleetctl`. */

@@ -4,6 +4,7 @@
  * @module
  */
 import type { Scenario } from "../scenario.ts";
+import { ACCESS } from "./access.ts";
 import { AGES } from "./ages.ts";
 import { BAD_LINK } from "./bad_link.ts";
 import { CANARIES } from "./canaries.ts";
@@ -74,6 +75,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ONE_IMAGE,
   EVERYDAY_JOBS,
   BROWSER_ALONE,
+  ACCESS,
   ...INTERRUPTIONS,
   ...FAULTS,
   ...CLOCKS,
