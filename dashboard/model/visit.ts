@@ -68,7 +68,7 @@ export class Visit {
   readonly url: URL;
   /** Whether the page has buttons that change resources, or only commands to copy. */
   readonly canAct: boolean;
-  /** Whether the page offers logs and restarts. */
+  /** Whether the page offers logs, usage and restarts. */
   readonly canSupport: boolean;
   readonly nowMs: number;
   readonly notes = new Set<string>();

@@ -27,7 +27,7 @@ export function readOnlyUser({ user }: { readonly kind: string; readonly user?: 
   return user === READ_ONLY_USER || user?.endsWith(viewerUser("")) ? user : undefined;
 }
 
-/** Returns the subject that a client has sent, given the rewritten one that the server's refusal names. */
+/** Returns the subject that a read-only login has sent, given the rewritten one that the server's refusal names. */
 export function subjectAsSent(denied: string): string {
   return denied.startsWith(`${VIEWER_API_PREFIX}.`) ? API_PREFIX + denied.slice(VIEWER_API_PREFIX.length) : denied;
 }

@@ -8,7 +8,6 @@ import { systemClock } from "../../deadline.ts";
 import { Backlog, type SilenceLimit } from "./backlog.ts";
 import { errors } from "../nats_core.ts";
 import type { ResolvedBusOptions } from "../nats_settings.ts";
-import { subjectAsSent } from "../read_only.ts";
 import { type OutgoingRequest, RequestInbox } from "./request_inbox.ts";
 import type { PoolServer } from "./server_pool.ts";
 import { Timeouts } from "./timeouts.ts";
@@ -210,7 +209,7 @@ export class Connection implements LoggedIn {
       if (status.type !== "error") continue;
       const { error } = status;
       const isDenial = error instanceof errors.PermissionViolationError && error.operation === "publish";
-      if (isDenial) this.#inbox.onPublishDenied(subjectAsSent(error.subject), error);
+      if (isDenial) this.#inbox.onPublishDenied(error.subject, error);
       this.onServerError(error);
     }
   }

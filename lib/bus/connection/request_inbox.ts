@@ -7,6 +7,7 @@
  */
 import type { Msg, MsgHdrs, NatsConnection, Subscription } from "@nats-io/nats-core";
 import { createInbox, errors } from "../nats_core.ts";
+import { subjectAsSent } from "../read_only.ts";
 
 export interface OutgoingRequest {
   readonly subject: string;
@@ -55,11 +56,12 @@ export class RequestInbox {
    * order, so the denied request is the oldest one with that subject.
    */
   onPublishDenied(subject: string, error: Error): void {
-    for (const [reply, request] of this.#waiting) {
-      if (request.subject !== subject) continue;
-      this.#waiting.delete(reply);
-      return request.outcome.reject(error);
-    }
+    const oldestTo = (sent: string) => this.#waiting.entries().find(([, request]) => request.subject === sent);
+    const denied = oldestTo(subject) ?? oldestTo(subjectAsSent(subject));
+    if (denied === undefined) return;
+    const [reply, { outcome }] = denied;
+    this.#waiting.delete(reply);
+    outcome.reject(error);
   }
 
   #onAnswer(message: Msg): void {
