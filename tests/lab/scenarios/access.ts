@@ -168,7 +168,8 @@ export const ACCESS: Scenario = {
     await shows(server, "fleetctl status || :", /suspended 3 access rules: ana, maria, north-bot/);
     await followNext("access confirm");
     await assertRefused(/"E_RULE_REVOKED".* 401$/);
-    await shows(server, "fleetctl get devices", /Online/);
+    // The backup lists the device as online, so only an answer shows that it has reconnected.
+    await shows(server, `fleetctl logs ${id} till/busy 2>&1 || :`, /stuck in a loop/);
     await assertPeopleAreScoped(server, id);
 
     assertStringIncludes(await followNext("history --by north-bot"), `device/${id}`);
