@@ -58,10 +58,14 @@ const manifest = object({
   schema: oneOf([1]),
   createdAt: instant,
   buckets: list(savedBucket, Infinity, 1),
+  /** The buckets that 0.5.0 does not know. It ignores this field, but would refuse a backup with one in `buckets`. */
+  laterBuckets: optional(list(savedBucket, Infinity)),
   /** The CAs of the server migration, which a restore must know before it unpacks anything. Absent before 0.6.0. */
   move: optional(object({ authorities: optional(list(certificate, MOVE_AUTHORITIES_MAX)), withdraw: optional(flag) })),
 });
 
+/** A backup's manifest, with all of its buckets in one list. */
+type Manifest = Omit<Decoded<typeof manifest>, "laterBuckets">;
 type OnBucket = (bucket: BucketName, outcome: string) => Promise<void>;
 
 const archiveName = (bucket: BucketName) => `${bucket}.tar.s2`;
@@ -130,7 +134,8 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
   await beforeWrite(0);
   await saveKeys();
   const move = await readMovedAuthorities(core);
-  folder.write(MANIFEST_FILE, `${JSON.stringify({ schema: 1, createdAt, buckets, move }, null, 2)}\n`);
+  const lists = Object.groupBy(buckets, ({ name }) => name === BUCKETS.accessRules ? "laterBuckets" : "buckets");
+  folder.write(MANIFEST_FILE, `${JSON.stringify({ schema: 1, createdAt, ...lists, move }, null, 2)}\n`);
   await folder.save(0o600);
 }
 
@@ -344,13 +349,14 @@ export function whyNotABackup(folder: Folder): string {
 }
 
 /** Reads a backup's manifest. Null if the folder has none. */
-export function readManifest(folder: Folder): Decoded<typeof manifest> | null {
+export function readManifest(folder: Folder): Manifest | null {
   requireOwnPath(folder, MANIFEST_FILE);
-  return folder.readJson(MANIFEST_FILE, manifest);
+  const stored = folder.readJson(MANIFEST_FILE, manifest);
+  return stored && { ...stored, buckets: [...stored.buckets, ...stored.laterBuckets ?? []] };
 }
 
 /** Reads a backup's manifest, and checks every archive against its checksum. */
-export async function verifiedManifest(folder: Folder): Promise<Decoded<typeof manifest>> {
+export async function verifiedManifest(folder: Folder): Promise<Manifest> {
   const backup = readManifest(folder);
   if (backup === null) throw folder.unusableError("", whyNotABackup(folder));
   const names = new Set<BucketName>();
