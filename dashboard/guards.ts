@@ -5,7 +5,7 @@
  */
 import type { MiddlewareHandler } from "hono";
 import { getCookie, setCookie } from "hono/cookie";
-import { Buffer } from "node:buffer";
+import { Buffer, isUtf8 } from "node:buffer";
 import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
 import { isLoopbackHost } from "../lib/ip_ranges.ts";
 
@@ -118,8 +118,10 @@ export function proxiedPerson(
   { headers }: Request,
   secret: string | undefined,
 ): Record<"name" | "unproven", string | undefined> {
-  // Proxies send names as UTF-8, while a header's value has one character for each byte.
-  const name = Buffer.from(headers.get(USER_HEADER) ?? "", "latin1").toString().trim() || undefined;
+  // A header's value has one character for each byte. Most proxies send UTF-8 and some Latin-1, and a garbled name
+  // would free its person from their rule.
+  const bytes = Buffer.from(headers.get(USER_HEADER) ?? "", "latin1");
+  const name = bytes.toString(isUtf8(bytes) ? "utf8" : "latin1").trim() || undefined;
   if (secret === undefined || !isSecret(headers.get(SECRET_HEADER) ?? undefined, secret)) {
     return { name, unproven: `the request lacks the login proxy's secret in ${SECRET_HEADER}` };
   }

@@ -136,6 +136,9 @@ Deno.test("every route and page of a team's dashboard", async (t) => {
       await allow("person", { state: "suspended" }),
       await allow("person", { name: "Ada", state: "revoked" }),
       { "x-forwarded-user": "ADA" },
+      // `fetch` sends each character as one byte, so these are Latin-1 and UTF-8.
+      await allow("person", { name: "José", state: "revoked" }),
+      named("Jos\xc3\xa9"),
     ]);
   });
 
