@@ -7,6 +7,7 @@
 import { type AccessRule, coversDevice } from "../../contracts/access/access_rule.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { instantAt } from "../../contracts/core/formats.ts";
+import type { RestartRecord } from "../../contracts/history/restart.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { labelsMatch } from "../../contracts/resources/placement.ts";
 import { absencesSection, healthSection } from "../../fleet/devices/health/machine_health.ts";
@@ -128,7 +129,7 @@ export class ScopedFleet {
           sections: [
             healthSection({ device: row, heartbeat, nowMs }),
             machineSection(row),
-            restartsSection(restarts.found, nowMs),
+            restartsSection(ownRestarts(restarts.found, device), nowMs),
             absencesSection(row),
           ],
         };
@@ -166,6 +167,15 @@ function forbidden(message: string): FleetError {
 /** Annotations can tell of other devices, such as the one that this device has replaced. */
 function withoutAnnotations(device: Device): Device {
   return { ...device, metadata: { ...device.metadata, annotations: {} } };
+}
+
+/**
+ * Leaves out the restarts of an earlier device with the same name, and each failure's message, in which Podman could
+ * quote a variable.
+ */
+function ownRestarts(records: readonly RestartRecord[], { metadata }: Device): RestartRecord[] {
+  return records.filter(({ at }) => Date.parse(at) >= Date.parse(metadata.creationTimestamp))
+    .map(({ message: _message, ...record }) => record);
 }
 
 /** An answer that lacked heartbeats or reports would make a fleet in trouble look well. */

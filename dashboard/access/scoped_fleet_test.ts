@@ -2,6 +2,8 @@ import { assertEquals, assertRejects } from "@std/assert";
 import type { AccessRule } from "../../contracts/access/access_rule.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
+import { instantAt } from "../../contracts/core/formats.ts";
+import { restartKey, type RestartRecord } from "../../contracts/history/restart.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { LiveFleet } from "../model/live_fleet.ts";
@@ -23,13 +25,8 @@ const RULE: AccessRule = {
 async function openRegion() {
   const fleet = await MemoryFleet.open();
   const live = new LiveFleet(fleet.access, silentLogger);
-  for (
-    const [name, region, silentMs] of [["alive", "north", 0], ["dead", "north", 3_600_000], [
-      "far",
-      "south",
-      0,
-    ]] as const
-  ) {
+  const devices = [["alive", "north", 0], ["dead", "north", 3_600_000], ["far", "south", 0]] as const;
+  for (const [name, region, silentMs] of devices) {
     await fleet.device(name, ["edge"], sampleDeviceStatus({ livenessSince: ago(7_200_000) }), { region });
     await fleet.report(BUCKETS.deviceHeartbeat, name, sampleHeartbeat(name), silentMs);
     live.view.putDevice(name, await fleet.store.get("Device", name));
@@ -58,4 +55,24 @@ Deno.test("a scope reads only the documents of the covered devices that it is as
   assertEquals((await scoped.summaries(["alive", "far"])).map(({ name }) => name), ["alive"]);
   assertEquals(asked, ["alive", "alive"]);
   assertEquals(await scoped.device("alive").store.get("Device", "far"), null);
+});
+
+Deno.test("a scope shows neither the restarts of a name's earlier device, nor what a failed restart has quoted", async () => {
+  const { fleet, scoped } = await openRegion();
+  const createdAtMs = Date.parse((await fleet.store.get("Device", "alive"))?.metadata.creationTimestamp ?? "");
+  for (const [deployment, afterMs] of [["of-earlier-device", -1], ["of-this-device", 0]] as const) {
+    const record: RestartRecord = {
+      schema: 1,
+      id: crypto.randomUUID(),
+      deviceId: "alive",
+      deployment,
+      at: instantAt(createdAtMs + afterMs),
+      author: { command: "restart" },
+      outcome: "Failed",
+      message: "invalid variable SHOP_KEY=plain-value",
+    };
+    await fleet.reportAt(BUCKETS.taskHistory, restartKey(record), record, 0);
+  }
+  const shown = JSON.stringify((await scoped.device("alive").description()).sections);
+  assertEquals(shown.match(/of-\w+-device|Failed|plain-value/g), ["of-this-device", "Failed"]);
 });
