@@ -27,5 +27,7 @@ export async function followAccessRules(
     onDelete: (key) => void rules.delete(key),
   }, { ...PACING, clock, log });
   const check = () => accessAlarm([...rules.values()].filter((rule) => rule !== undefined), clock.nowMs());
-  await Promise.all([informer.run(signal), maintainAlarm(alarms, "access", check, signal)]);
+  // A check before the first listing would find nothing, and `status` would be silent until the next one.
+  const alarming = informer.synced.then(() => maintainAlarm(alarms, "access", check, signal));
+  await Promise.all([informer.run(signal), alarming]);
 }
