@@ -57,7 +57,7 @@ interface LogSource {
   /** Undefined for the log of the agent or the host. */
   readonly container: ContainerPath | undefined;
   /** Who reads, for the history. */
-  readonly author?: ChangeAuthor;
+  readonly author: ChangeAuthor;
   /** How long the network may take for each answer. */
   readonly timeoutMs: number;
   /** Ends `follow`. */
@@ -80,7 +80,7 @@ export interface LogExcerpt {
  * @throws {FleetError} like `requireLogs` and `askForLogs`; `E_NOT_RECORDED` for a help desk
  */
 export async function readLogs(
-  source: LogSource & { readonly author: ChangeAuthor },
+  source: LogSource,
   options: Omit<LogsOptions, "follow" | "timestamps">,
 ): Promise<LogExcerpt> {
   const { failure, isCut, lines, notes } = await readExcerpt(source, options);
@@ -97,7 +97,6 @@ function askerOf({ container, device, link, timeoutMs }: LogSource, { host, prev
 
 /** Runs `read` and records it. A help desk reads only once that is recorded. Others get a warning if that fails. */
 async function recorded<T>({ author, device, link }: LogSource, notes: string[], read: () => Promise<T>): Promise<T> {
-  if (author === undefined) return await read();
   const recording = recordRead(link, { device, author, what: "logs" });
   if (isHelpDesk(link)) return await recording.then(read);
   const failure = recording.then(() => undefined, errorText);
