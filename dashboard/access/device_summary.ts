@@ -26,7 +26,7 @@ import { PROBLEM_RECORDS } from "../../fleet/devices/advice/problems.ts";
 import { DEVICE_STATES, type DeviceState, deviceStateAt } from "../../fleet/devices/health/device_state.ts";
 import { type DeviceProblemCode, deviceProblems } from "../../fleet/devices/health/health.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
-import { containersOf, type DeviceContainer } from "../../fleet/devices/listing/containers.ts";
+import { containersOf, type DeviceContainer, isUnreplaced } from "../../fleet/devices/listing/containers.ts";
 import { withCause } from "../../fleet/display/format.ts";
 import type { ReceivedStatus } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/resources/kind.ts";
@@ -120,10 +120,9 @@ export function summaryOf(row: ResourceRow<Device>, nowMs: number): DeviceSummar
   });
 }
 
-function stateOf({ isOnline, isRestored, nextImage, startedAt, state }: DeviceContainer) {
-  if (!isOnline) return "unknown";
-  const runsPrevious = isRestored || (state === "failed" && nextImage !== undefined && startedAt !== undefined);
-  return runsPrevious ? "running" : state;
+function stateOf(one: DeviceContainer) {
+  if (!one.isOnline) return "unknown";
+  return one.isRestored || isUnreplaced(one) ? "running" : one.state;
 }
 
 function isFailing(state: string): boolean {

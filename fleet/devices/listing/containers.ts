@@ -93,10 +93,16 @@ export const CONTAINER_COLUMNS: readonly Column<DeviceContainer>[] = [
   optional(1, numberColumn("RESTARTS", ({ restarts = 0 }) => restarts, "busy")),
 ];
 
-function stateCell({ isOnline, isRestored, nextImage, reason, startedAt, state }: DeviceContainer): CellValue {
+/** Whether a change has failed while the container that it was to replace is up. */
+export function isUnreplaced({ nextImage, startedAt, state }: DeviceContainer): boolean {
+  return state === "failed" && nextImage !== undefined && startedAt !== undefined;
+}
+
+function stateCell(container: DeviceContainer): CellValue {
+  const { isOnline, isRestored, reason, state } = container;
   if (!isOnline) return toned(`${state} (last known)`, "faint");
   const text = withDetail(state, reason);
-  if (!isRestored && state === "failed" && nextImage !== undefined && startedAt !== undefined) {
+  if (!isRestored && isUnreplaced(container)) {
     return { text: `${text}; the previous version still runs`, tone: "busy", inPipe: text };
   }
   return isRestored
