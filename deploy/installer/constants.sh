@@ -85,3 +85,5 @@ SYSTEMD_MIN=245
 READY_SECONDS=255
 # systemd gives a user manager 90 s to stop before killing it.
 USER_SECONDS=100
+# How long Podman may take to delete its storage, which can be many gigabytes on a slow card.
+RESET_SECONDS=1800

@@ -69,8 +69,33 @@ delete_user() {
   done
 }
 
+# Runs Podman as the agent's user. Rootless Podman cannot work under the restrictions of as_agent.
+user_podman() {
+  systemd-run --quiet --pipe --wait --collect --uid="$ACCOUNT" --property=RuntimeMaxSec="$RESET_SECONDS" \
+    --setenv=XDG_RUNTIME_DIR="/run/user/$(id -u "$ACCOUNT")" -- podman "$@" </dev/null >"$work/output" 2>/dev/null
+}
+
+# Empties Podman's storage, which storage.conf may have put outside $STATE. The agent's user can choose that path, so
+# root must never delete it.
+purge_containers() {
+  has podman && grep -qs "^$ACCOUNT:" "$root/etc/subuid" || return 0
+  changed "remove the containers, images and volumes of $ACCOUNT"
+  [ "$dry" = no ] || return 0
+  purge_storage=''
+  ! user_podman info --format '{{.Store.GraphRoot}}' || purge_storage=$(first_output_line)
+  ! with_progress 'removing containers and volumes' user_podman system reset --force || return 0
+  case $purge_storage in
+    "$STATE"/*) ;;
+    '') warn "cannot run Podman as $ACCOUNT: if storage.conf puts its volumes outside $STATE, delete them yourself" ;;
+    # Podman also fails if it has emptied the folder, but may not remove the folder itself.
+    *) [ -z "$(ls -A -- "$root$purge_storage" 2>/dev/null)" ] ||
+      warn "cannot remove the containers and volumes in $purge_storage: check that folder, and delete it yourself" ;;
+  esac
+}
+
 purge_data() {
   if [ "$live" = yes ] && getent passwd "$ACCOUNT" >/dev/null; then
+    purge_containers
     changed "remove the user $ACCOUNT"
     if [ "$dry" = no ]; then
       ! has loginctl || loginctl disable-linger "$ACCOUNT" 2>/dev/null || :

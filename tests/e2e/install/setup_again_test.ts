@@ -224,6 +224,41 @@ Deno.test("install.sh --uninstall keeps configuration and data, --purge does not
     assert((await world.orders()).includes("userdel fleet-agent"));
   }));
 
+Deno.test("install.sh --uninstall --purge has the agent's Podman empty its storage, and names what stays", async () => {
+  const cases: [storage: string, failing: string[], warning: RegExp][] = [
+    ["/data/full", [], /^$/],
+    ["/data/full", ["system"], /cannot remove the containers and volumes in \/data\/full:/],
+    ["/data/emptied", ["system"], /^$/],
+    ["/var/lib/harmony-fleet/home/storage", ["system"], /^$/],
+    ["/data/full", ["info", "system"], /cannot run Podman as fleet-agent: if storage.conf/],
+  ];
+  for (const [storage, failing, warning] of cases) {
+    await InstallSandbox.use(async (world) => {
+      await world.addPodman();
+      await world.tell("passwd-fleet-agent", "");
+      await world.write(world.device("/etc/subuid"), "fleet-agent:100000:65536\n");
+      for (const folder of ["/data/full", "/var/lib/harmony-fleet/home/storage"]) {
+        await world.write(world.device(`${folder}/volumes/db`), "rows");
+      }
+      await Deno.mkdir(world.device("/data/emptied"));
+      await world.tell("podman-storage", `${storage}\n`);
+      for (const command of failing) await world.tell(`fail-podman-${command}`, "");
+      const resetAt = async () =>
+        (await world.orders()).findIndex((order) => /--uid=fleet-agent .* podman system reset --force$/.test(order));
+
+      await world.live(["--uninstall", "--purge", "--dry-run"]);
+      await world.live(["--uninstall"]);
+      assertEquals(await resetAt(), -1);
+      const { code, err } = await world.live(["--uninstall", "--purge"]);
+      assertEquals(code, 0);
+      assertMatch(err, warning);
+      assert(await resetAt() >= 0 && await resetAt() < (await world.orders()).indexOf("userdel fleet-agent"));
+      // The stand-in for Podman deletes nothing, and root must not do it instead.
+      assertEquals(await Deno.readTextFile(world.device("/data/full/volumes/db")), "rows");
+    });
+  }
+});
+
 Deno.test("install.sh --uninstall --purge says that a settings package stays, and how to remove it", () =>
   InstallSandbox.use(async (world) => {
     const purge = async () => (await world.live(["--uninstall", "--purge"])).out;
