@@ -113,7 +113,8 @@ export class PrivatePasswords {
     for (const origin of new Set(value.flatMap((piece) => this.#originOfPassword(piece) ?? []))) {
       if ((await this.#missingInGit(origin)).length === 0) continue;
       const state = origin.file === undefined ? undefined : await this.#stateOf(origin.file);
-      const subject = origin.isComposeFile ? "a password in" : `the password ${origin.name} from`;
+      const password = origin.name === name ? "a password" : `the password ${origin.name}`;
+      const subject = origin.isComposeFile ? "a password in" : `${password} from`;
       const description = `${subject} ${origin.file ?? "--env"}${
         state === undefined ? "" : `, which ${reasonOf(state)}`
       }`;
@@ -205,7 +206,7 @@ function missingIn(state: GitState, passwords: string[]): string[] {
 
 /** Says why a file's passwords count as private, worded to follow the file's name. */
 function reasonOf(state: GitState): string {
-  if (state.kind === "unknown") return `cannot be classified by Git as tracked or untracked (${state.reason})`;
+  if (state.kind === "unknown") return `might not be in Git (${state.reason})`;
   return state.kind === "untracked" ? "is not in Git" : "differs from Git's copy";
 }
 

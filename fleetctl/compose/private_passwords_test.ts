@@ -1,5 +1,5 @@
 import { Buffer } from "node:buffer";
-import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { missingProgram } from "../../testing/find_program.ts";
 import { convert, type Files, noted, web } from "../../testing/fleetctl/compose_projects.ts";
 import { runProgram } from "../../testing/run_program.ts";
@@ -138,7 +138,7 @@ Deno.test("a password from --env, or from a file outside Git, is refused until a
   for (
     const [files, flags, reason] of [
       [{}, "--env WORD=hunter2", "the password WORD from --env;"],
-      [{ ".env": "WORD=hunter2" }, "", "which cannot be classified by Git as tracked or untracked ("],
+      [{ ".env": "WORD=hunter2" }, "", ".env, which might not be in Git ("],
     ] as const
   ) {
     const { code, err } = await convert(compose, files, `${flags} --waive environment`.trim());
@@ -155,6 +155,11 @@ Deno.test("a password from --env, or from a file outside Git, is refused until a
       assertEquals((await settle(`--waive ${name}`))?.env, { DB_PASSWORD: "hunter2" });
     }
   }
+});
+
+Deno.test("the refusal of a password does not repeat the name of a variable that is passed on", async () => {
+  const { err } = await convert(web("environment: {DB_PASSWORD: $DB_PASSWORD}"), { ".env": "DB_PASSWORD=hunter2" });
+  assertMatch(err, /DB_PASSWORD has a password from \S*\.env, which might not be in Git \(/);
 });
 
 Deno.test("outside Git, only the first Compose file may give a password to the manifest", async () => {
