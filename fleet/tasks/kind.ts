@@ -38,7 +38,7 @@ import {
 } from "../resources/kind.ts";
 import { workloadOf } from "./registry.ts";
 import { isRefusedCopy } from "./restored_runs.ts";
-import { absenceOf } from "./targets.ts";
+import { absenceOf, whyAllLeftOut } from "./targets.ts";
 import { starterOf } from "./starter.ts";
 
 export const TASK_KIND: KindDefinition<TaskRun> = {
@@ -127,7 +127,8 @@ async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promi
     ["failed", status.failed, "bad"],
     ["left-out", status.incapable, "busy"],
   ];
-  const leftOut = status?.reason === "CanaryIncapable" ? (await fleet.task(metadata.uid)).leftOut : null;
+  const needsLeftOut = status?.reason === "CanaryIncapable" || status?.reason === "NoTargets";
+  const leftOut = needsLeftOut ? (await fleet.task(metadata.uid)).leftOut : null;
   return {
     data: { task },
     blocks: [
@@ -177,8 +178,8 @@ export const CORRECT_PACKAGE_STEP =
  * What to do about a task that is blocked or has failed. A failed task never resumes, so most advice ends with starting
  * a new one.
  *
- * @param leftOut The devices that the task left out. The advice for `CanaryIncapable` depends on why canaries are among
- *   them
+ * @param leftOut The devices that the task left out. The advice for `NoTargets` and `CanaryIncapable` depends on their
+ *   reasons
  */
 export function taskAdvice({ metadata, spec, status }: TaskRun, leftOut: readonly LeftOutDevice[] = []): Advice[] {
   if (status === undefined) return [NO_STATUS_ADVICE];
@@ -186,9 +187,17 @@ export function taskAdvice({ metadata, spec, status }: TaskRun, leftOut: readonl
   if (reason === undefined) return [];
   const advise = (problem: string, steps: Step[]) => [{ code: reason, problem, steps }];
   const list = (phase: string) => shell`fleetctl task devices ${metadata.name} --phase ${phase}`;
-  const { capability, incapable, words } = workloadOf(spec);
+  const { incapable, words } = workloadOf(spec);
   const isReboot = spec.rebootV1 !== undefined;
-  const job = isReboot ? "reboot" : "system upgrade";
+  const cures = (devices: readonly LeftOutDevice[], whose: string): Step[] => {
+    const isAmongReasons = (cause: LeftOutReason) => devices.some(({ reason }) => reason === cause);
+    return [
+      ...isAmongReasons("OnHold")
+        ? [commandStep(`wait for ${whose} hold to end, or end it`, shell`fleetctl device unhold NAME`)]
+        : [],
+      ...isAmongReasons(incapable) ? [words.incapable] : [],
+    ];
+  };
   const retrySteps = (retry: string) => {
     if (status.unprovenCanary === undefined) return [retry];
     const isScheduled = metadata.labels?.[SCHEDULE_UID_LABEL] !== undefined;
@@ -210,22 +219,17 @@ export function taskAdvice({ metadata, spec, status }: TaskRun, leftOut: readonl
       if (!status.incapable) {
         return advise("When the task was planned, no device matched it", [checkPlacementStep(spec)]);
       }
-      return advise(`When the task was planned, no matching device supported ${job}s (${capability})`, [
-        checkPlacementStep(spec),
+      return advise(`When the task was planned, ${whyAllLeftOut(spec, leftOut)}`, [
         commandStep("see which devices were left out, and why", list("left-out")),
-        words.incapable,
+        ...cures(leftOut, "a device's"),
+        "start a new task once a device can take part",
       ]);
-    case "CanaryIncapable": {
-      const isAmongReasons = (cause: LeftOutReason) => leftOut.some((one) => one.isCanary && one.reason === cause);
+    case "CanaryIncapable":
       return advise(`The task had to leave out a device labeled canary=true, so no device was ${words.done}`, [
         commandStep("see why", shell`fleetctl task devices ${metadata.name} --phase left-out -l canary=true`),
-        ...isAmongReasons("OnHold")
-          ? [commandStep("wait for the canary's hold to end, or end it", shell`fleetctl device unhold NAME`)]
-          : [],
-        ...isAmongReasons(incapable) ? [words.incapable] : [],
+        ...cures(leftOut.filter(({ isCanary }) => isCanary), "the canary's"),
         "start a new task once the canary can take part, or after moving its label to another device",
       ]);
-    }
     case "TooManyTargets":
       return advise("More devices matched than one task can hold", ["start several tasks with narrower selectors"]);
     case "TargetRevoked":

@@ -80,6 +80,16 @@ export function missingCanaries({ canaries, leftOut }: RunTargets): LeftOutDevic
   return leftOut.filter(({ isCanary, reason }) => isCanary && (reason !== "OnHold" || canaries.length === 0));
 }
 
+/** Says why a run has no targets although devices match it. Names a cause only if it holds for all of `leftOut`. */
+export function whyAllLeftOut(spec: TaskRunSpec, leftOut: readonly LeftOutDevice[]): string {
+  const { capability, incapable } = workloadOf(spec);
+  const areAll = (cause: LeftOutReason) => leftOut.length > 0 && leftOut.every(({ reason }) => reason === cause);
+  if (areAll("OnHold")) return "every matching device was on hold";
+  return areAll(incapable)
+    ? `no matching device had the capability ${capability}`
+    : "no matching device could take part";
+}
+
 /** Collects a run's targets one device at a time, so that the caller need not copy all devices into a list. */
 export class TargetCollector {
   readonly #spec: TaskRunSpec;

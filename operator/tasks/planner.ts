@@ -25,7 +25,7 @@ import {
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { type RunOrigins, whyNotToStart } from "../../fleet/tasks/restored_runs.ts";
 import { decidePlanning, type PlanningFacts, runDeadlineMs } from "../../fleet/tasks/run_state.ts";
-import { missingCanaries, type RunTargets } from "../../fleet/tasks/targets.ts";
+import { missingCanaries, type RunTargets, whyAllLeftOut } from "../../fleet/tasks/targets.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
@@ -245,9 +245,7 @@ function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: 
         return "targetSelector.matchExpressions is not supported, so no device matches";
       }
       if (leftOut.length === 0) return "no device matches allowedGroups and targetSelector";
-      return `no authorized device with the capability ${workloadOf(spec).capability} matches; left out: ${
-        listDevices(leftOut)
-      }`;
+      return `${whyAllLeftOut(spec, leftOut)}; left out: ${listDevices(leftOut)}`;
   }
 }
 

@@ -128,7 +128,7 @@ testTasks("a run with no capable device fails as NoTargets, with the number that
   assertEquals([status?.targets, status?.incapable], [0, 1]);
   assertEquals(
     status?.lastError,
-    "no authorized device with the capability AptFullUpgradeV1 matches; left out: d1 (CannotUpgradeSystem)",
+    "no matching device had the capability AptFullUpgradeV1; left out: d1 (CannotUpgradeSystem)",
   );
   await tasks.create("elsewhere", { allowedGroups: ["core"] });
   const elsewhere = await tasks.until("elsewhere", { phase: "Failed", reason: "NoTargets" });
