@@ -292,22 +292,38 @@ function progressAdvice(deployment: FleetDeployment, canUndo: boolean): Advice[]
       // Devices that only wait for an earlier wave need no attention.
       if (waiting === pending && rollout?.waves?.some(({ soaking }) => soaking)) return [];
       if (isAwaited(deployment, "NextWave")) return [];
-      return [{
-        code: "Pending",
-        problem: `Waiting for ${counted(pending, "device")} to apply this spec and report back`,
-        steps: [
-          commandStep("check whether they are online", shell`fleetctl deployment devices ${name} --phase pending`),
-          ...isAwaited(deployment, "OnHold")
-            ? [commandStep("end the hold of a device", shell`fleetctl device unhold NAME`)]
-            : [],
-        ],
-      }];
+      return [pendingAdvice(deployment)];
     case "Ready":
     case "Placing":
       return [];
     default:
       return troubles;
   }
+}
+
+/**
+ * Advises on a deployment whose devices have yet to apply it.
+ *
+ * @param targetsOnHold How many of its targets are on hold, if the caller has read the devices. The status does not
+ *   always tell, because a new secret or label gets no rollout while none of its devices is available
+ */
+export function pendingAdvice(deployment: FleetDeployment, targetsOnHold = 0): Advice {
+  const { metadata: { name }, status: { pending = 0, targets = 0 } = {} } = deployment;
+  const awaited = awaitedBy(deployment);
+  const awaitedOnHold = awaited.find(({ reason }) => reason === "OnHold")?.devices ?? 0;
+  const unhold = commandStep("end the hold of a device", shell`fleetctl device unhold NAME`);
+  const devices = counted(pending, "device");
+  if (pending > 0 && (awaitedOnHold === pending || targetsOnHold === targets)) {
+    return { code: "Pending", problem: `Waiting for ${devices} on hold`, steps: [unhold] };
+  }
+  return {
+    code: "Pending",
+    problem: `Waiting for ${devices} to apply this spec and report back`,
+    steps: [
+      commandStep("check whether they are online", shell`fleetctl deployment devices ${name} --phase pending`),
+      ...awaitedOnHold > 0 || (awaited.length === 0 && targetsOnHold > 0) ? [unhold] : [],
+    ],
+  };
 }
 
 const PHASE_TONES = { pending: "busy", progressing: "busy", ready: "good", failed: "bad" } as const;

@@ -57,7 +57,8 @@ Deno.test("the advice for a deployment that waits for a device on hold says how 
   const waiting = withStatus({ counts: { targets: 2, ready: 1, failed: 0, pending: 1, waiting: 1, due: 0 } });
   const rollout = { ...rolloutSummary(openRecord()), waitingFor: [{ reason: "OnHold", devices: 1 }] };
   const [advice] = deploymentAdvice({ ...waiting, status: { targets: 2, ready: 1, failed: 0, pending: 1, rollout } });
-  assertEquals(advice?.steps.map(stepText).at(-1), "end the hold of a device: fleetctl device unhold NAME");
+  assertEquals(advice?.problem, "Waiting for 1 device on hold");
+  assertEquals(advice?.steps.map(stepText), ["end the hold of a device: fleetctl device unhold NAME"]);
 });
 
 Deno.test("the advice for a rollout that waits for overdue containers says that they may be migrating data", () => {

@@ -5,15 +5,18 @@
  */
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { ChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
-import { deploymentProgress, describeDeploymentProgress } from "../deployments/kind.ts";
+import { deploymentProgress, describeDeploymentProgress, pendingAdvice } from "../deployments/kind.ts";
 import { deploymentChange } from "../deployments/staged_deployment.ts";
 import { causeAdvice } from "../devices/advice/workload_advice.ts";
+import { isOnHold } from "../devices/holds.ts";
 import { counted } from "../display/format.ts";
 import type { FleetAccess, History } from "../ports/fleet_access.ts";
 import { offersUndo } from "../history/rollback_targets.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { type Description, withoutRepeats } from "../resources/kind.ts";
+import { isPlacedOn } from "../resources/placement.ts";
 import { describeReleaseProgress, pendingCount, releaseProgress } from "../releases/kind.ts";
 import { releaseChange } from "../releases/staged_release.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../ports/resource_store.ts";
@@ -108,11 +111,26 @@ export async function progressOf(
   const { description, progress } = await storedProgressOf(resource, fleet);
   let resume = await fleet.isRestoreHeld() ? RESTORE_HOLD : undefined;
   // A finished rollout needs no list of the devices, because a refusing device reports what it really runs.
-  if (progress !== "done") resume ??= await refusalAmong(await readVisibleDevices(fleet), resource, fleet);
-  if (resume === undefined) return { description, progress };
+  const needsDevices = progress !== "done" && resume === undefined;
+  const devices = needsDevices ? await readVisibleDevices(fleet) : [];
+  if (needsDevices) resume = await refusalAmong(devices, resource, fleet);
+  if (resume === undefined) return { description: withHolds(description, resource, devices, fleet.nowMs()), progress };
   // The stored advice would blame the operator or the devices' connections. Failures stay real after a snapshot.
   const kept = progress === "blocked" && resume !== RESTORE_HOLD ? description.advice : [];
   return { progress: "blocked", description: { ...description, advice: [resumeAdvice(resume), ...kept] }, resume };
+}
+
+/** Corrects the advice for a pending deployment by the holds of its targets. */
+function withHolds(
+  description: Description,
+  resource: StagedResource,
+  devices: readonly Device[],
+  nowMs: number,
+): Description {
+  if (resource.kind !== "FleetDeployment") return description;
+  const onHold = devices.filter((device) => isOnHold(device, nowMs) && isPlacedOn(resource, device)).length;
+  const advice = description.advice.map((one) => one.code === "Pending" ? pendingAdvice(resource, onHold) : one);
+  return { ...description, advice };
 }
 
 async function storedProgressOf(

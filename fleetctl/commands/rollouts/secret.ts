@@ -9,10 +9,13 @@ import type { FleetDeploymentStatus } from "../../../contracts/deployments/fleet
 import { deviceId, groupName } from "../../../contracts/core/formats.ts";
 import { registryHost, registryOf, registryUser, secretName } from "../../../contracts/containers/secrets.ts";
 import type { SecretRef, SecretValue, StoredSecret } from "../../../contracts/history/stored_secret.ts";
+import type { Device } from "../../../contracts/membership/device_resource.ts";
+import { AWAITED_NAMES_MAX } from "../../../contracts/rollouts/rollout_record.ts";
 import { isOnHold } from "../../../fleet/devices/holds.ts";
 import { hostNameHint } from "../../../fleet/devices/listing/search.ts";
 import { type Column, numberColumn, optional } from "../../../fleet/display/blocks.ts";
 import { ageOf } from "../../../fleet/display/format.ts";
+import { waitingText } from "../../../fleet/display/waiting_text.ts";
 import { offlineTargetsText } from "../../../fleet/kinds/staged.ts";
 import { secretText, withoutValues } from "../../../fleet/secrets/catalog.ts";
 import { discardsLastingValue, markDeleted, rollBackSecret } from "../../../fleet/secrets/secret_store.ts";
@@ -262,18 +265,41 @@ async function review(
     }
   }
   const awaited = wait ? preview?.deployments : undefined;
-  const marks = new Map<string, string>();
+  const marks = new Map<string, Mark>();
   for (const [name, uses] of awaited?.restarting ?? []) {
     const deployment = await fleet.store.get("FleetDeployment", name);
-    const areAway = uses.every(({ device }) => device.status?.liveness !== "Online" || isOnHold(device, fleet.nowMs()));
+    const away = awayText(uses.map(({ device }) => device), fleet.nowMs());
     // The deployment counts as done without these devices already, so their new value may never change its status.
-    if (areAway && deployment !== null && offlineTargetsText(deployment) !== undefined) continue;
-    marks.set(name, statusFingerprint(deployment?.status, ref));
+    if (away !== undefined && deployment !== null && offlineTargetsText(deployment) !== undefined) continue;
+    const why = away === undefined ? "the operator has not processed this change yet" : `it waits for ${away}`;
+    marks.set(name, { fingerprint: statusFingerprint(deployment?.status, ref), why });
   }
   await write(next);
   await recordSecret(ref, DONE[verb], context);
   await terminal.out(`${secretText(ref)} ${DONE[verb].toLowerCase()}\n`);
   return awaited === undefined ? EXIT.ok : await waitUntilReady(awaited.using, marks, next, options, context, signal);
+}
+
+/** A deployment's status from before a secret changed. */
+interface Mark {
+  readonly fingerprint: string;
+  /** Why the status may still have this fingerprint. */
+  readonly why: string;
+}
+
+/**
+ * Describes the devices if all of them are on hold or offline. The operator starts no rollout for such devices, so a
+ * deployment's status does not name them.
+ */
+function awayText(devices: readonly Device[], nowMs: number): string | undefined {
+  const reasonOf = (device: Device) =>
+    isOnHold(device, nowMs) ? "OnHold" : device.status?.liveness === "Online" ? "present" : "Offline";
+  const byReason = Map.groupBy(new Set(devices), reasonOf);
+  if (byReason.has("present")) return undefined;
+  return waitingText(Array.from(byReason, ([reason, same]) => {
+    const names = same.slice(0, AWAITED_NAMES_MAX).map(({ metadata }) => metadata.name);
+    return { reason, devices: same.length, names };
+  }));
 }
 
 function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): Promise<Preview> {
@@ -302,7 +328,7 @@ function statusFingerprint(status: FleetDeploymentStatus | undefined, { device }
  */
 async function waitUntilReady(
   names: ReadonlySet<string>,
-  marks: Map<string, string>,
+  marks: Map<string, Mark>,
   secret: StoredSecret,
   { ref, timeoutS }: Change,
   context: CommandContext,
@@ -323,8 +349,8 @@ async function waitUntilReady(
       whyOutdated: (resource) => {
         if (resource.kind !== "FleetDeployment") return undefined;
         const { metadata: { name }, status } = resource;
-        if (statusFingerprint(status, ref) !== marks.get(name)) marks.delete(name);
-        return marks.has(name) ? "the operator has not processed this change yet" : whyHoldMayEnd(resource);
+        if (statusFingerprint(status, ref) !== marks.get(name)?.fingerprint) marks.delete(name);
+        return marks.get(name)?.why ?? whyHoldMayEnd(resource);
       },
     },
     context,

@@ -395,6 +395,19 @@ containerTest("secret set --wait does not wait for an offline device if the spec
   }
 });
 
+containerTest(
+  "secret set --wait and deployment status name a hold that delays a value",
+  async (world) => {
+    await running(world, 1);
+    await fleetctl(world, "device hold d0 --reason demo");
+    await world.run(5);
+    const printed = await fleetctl(world, "secret set key --group edge --wait --timeout 1s", "two");
+    assertStringIncludes(printed, "timed out waiting for fleetdeployment/web: it waits for 1 device on hold (d0)");
+    await world.run(5);
+    assertMatch(await fleetctl(world, "deployment status web"), /Waiting for 1 device on hold\n.*device unhold/);
+  },
+);
+
 containerTest("secret set --wait fails on a typo, also the second time, and passes on the fix", async (world) => {
   await running(world, 2, ["c0"]);
   const waited = (line: string, value?: string) => changeAndWait(world, line, value);
