@@ -43,11 +43,12 @@ export const accessRule = object({
 export type AccessRule = Decoded<typeof accessRule>;
 
 /**
- * The key of the rule with this name. Case does not count, because many login services accept any spelling of a name,
- * and another spelling must not free a person from their rule.
+ * The key of the rule with this name. Case, invisible characters and repeated spaces do not count. Login services such
+ * as LDAP ignore them, and another spelling of a name must not free a person from their rule.
  */
 export function accessRuleKey(name: string): string {
-  return sha256Hex(name.normalize("NFKC").trim().toLowerCase()).slice(0, 32);
+  const visible = name.normalize("NFKC").replace(/\p{Default_Ignorable_Code_Point}/gu, "");
+  return sha256Hex(visible.replace(/\s+/g, " ").trim().toLowerCase()).slice(0, 32);
 }
 
 /** Whether a rule covers a device with these labels. An empty selector covers none. */

@@ -55,11 +55,13 @@ export class ReplyTokens {
     this.#free = [...TOKENS.slice(start), ...TOKENS.slice(0, start)];
   }
 
-  /** @throws {FleetError} `E_STATE` if all tokens are in use */
+  /** @throws {FleetError} `E_NOT_READY` if all tokens are in use */
   borrow(what: string): { readonly token: string } & Disposable {
     const token = this.#free.shift();
     if (token !== undefined) return { token, [Symbol.dispose]: () => void this.#free.push(token) };
-    throw new FleetError(`Cannot ${what}: ${TOKENS.length} other requests are open; try again`, { code: "E_STATE" });
+    throw new FleetError(`Cannot ${what}: ${TOKENS.length} other requests are open; try again`, {
+      code: "E_NOT_READY",
+    });
   }
 }
 
@@ -84,7 +86,7 @@ interface Request {
 /**
  * Sends a request to a device, and returns its answer, or null if the device is not connected.
  *
- * @throws {FleetError} `E_BUS_*`, `E_STATE`
+ * @throws {FleetError} `E_BUS_*`, `E_NOT_READY`
  */
 export async function requestAsHelpDesk(
   { sender, tokens }: HelpDeskLink,
