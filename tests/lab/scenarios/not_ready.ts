@@ -10,6 +10,7 @@ import { binaryPath } from "../../../contracts/core/managed_paths.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { AGENT } from "../lab_fleet.ts";
+import { CONTAINER_STORAGE } from "../lab_image.ts";
 import { APP_IMAGE, askPodman, importAppImage } from "../lab_podman.ts";
 import { assertEnd, assertSound, publishedStatus, type Scenario } from "../scenario.ts";
 import { FAST_APT, withApt } from "../system_upgrade_lab.ts";
@@ -32,7 +33,8 @@ const refusedPassword: Scenario = {
 
 const imageWithPodman: Scenario = {
   name: "image-with-podman",
-  title: "an image prepared with --podman boots to READY and runs containers, also after a half-finished first boot",
+  title:
+    "an image prepared with --podman runs containers, also after a half-finished first boot, and a purge leaves no volume",
   async run(lab) {
     const { device } = lab;
     const install = async (options: string) => {
@@ -65,6 +67,14 @@ const imageWithPodman: Scenario = {
     await askPodman(device, "POST /libpod/containers/create", container);
     await askPodman(device, "POST /libpod/containers/app/start");
     assertStringIncludes((await lab.installAgain()).stdout, "Nothing to change");
+
+    // The lab's storage.conf keeps the volumes outside the agent's own folder, as on a device with a data disk.
+    await askPodman(device, "POST /libpod/volumes/create", { Name: "sales" });
+    const volumes = () => device.sh(`find ${CONTAINER_STORAGE} -path '*/volumes/sales'`);
+    assertStringIncludes(await volumes(), "sales");
+    await install("--uninstall --purge");
+    assertEquals(await volumes(), "");
+    await install(lab.configuration);
   },
 };
 
