@@ -94,18 +94,28 @@ interface Rotation {
   readonly lifetimeMs?: number | undefined;
   /** How long the current token stays valid at most. */
   readonly overlapMs: number;
+  /** Whether to replace the token that the last rotation has made, and leave the one before it as it is. */
+  readonly replaceNew?: boolean | undefined;
 }
 
 /** Gives a program a new token. The current token never lives longer for it. */
-export function rotateToken(found: FoundRule, edit: RuleEdit, { lifetimeMs, overlapMs, sha256 }: Rotation): AccessRule {
+export function rotateToken(found: FoundRule, edit: RuleEdit, rotation: Rotation): AccessRule {
+  const { lifetimeMs, overlapMs, replaceNew, sha256 } = rotation;
   const { current, rule } = withToken(found, edit.name);
   const nowMs = Date.parse(edit.changedAt);
   const fresh = storedToken(sha256, edit.changedAt, lifetimeMs ?? lifetimeMsOf(current));
+  const previous = rule.tokens.find((token) => token !== current && Date.parse(token.expiresAt) > nowMs);
+  if (replaceNew) {
+    if (previous !== undefined) return edited(rule, edit, { tokens: [previous, fresh] });
+    throw refusal("rotate", edit.name, "it has no old token that is still valid; leave out --replace-new");
+  }
   if (overlapMs === 0) return edited(rule, edit, { tokens: [fresh] });
   // There is no room for a third token, and the program may still be using the oldest.
-  if (rule.tokens.some((token) => token !== current && Date.parse(token.expiresAt) > nowMs)) {
-    const finish = shell`fleetctl access rotate ${rule.name} --finish`;
-    throw refusal("rotate", edit.name, `its previous token is still valid; end that first with: ${finish}`);
+  if (previous !== undefined) {
+    const rotate = shell`fleetctl access rotate ${rule.name}`;
+    const ways = `if the new token is lost, run '${rotate} --replace-new'; ` +
+      `if the program already uses it, end the old one with '${rotate} --finish'`;
+    throw refusal("rotate", edit.name, `its old token is still valid; ${ways}`);
   }
   const expiresAt = new Date(Math.min(Date.parse(current.expiresAt), nowMs + overlapMs)).toISOString();
   return edited(rule, edit, { tokens: [{ ...current, expiresAt }, fresh] });

@@ -52,6 +52,15 @@ Deno.test("a rotation keeps the old token for the overlap, but never beyond its 
   assertThrows(() => rotate(PERSON, 1, "b", 1), Error, "a person has no token");
 });
 
+Deno.test("a lost new token can be replaced while the old one is valid, which stays as it is", () => {
+  const rotation = { sha256: digest("c"), overlapMs: DAY_MS };
+  const rotated = rotateToken(PROGRAM, on(10), { sha256: digest("b"), overlapMs: 7 * DAY_MS });
+  assertThrows(() => rotateToken(rotated, on(11), rotation), Error, "fleetctl access rotate stock --replace-new");
+  const replace = (rule: AccessRule, days: number) => rotateToken(rule, on(days), { ...rotation, replaceNew: true });
+  assertEquals(expiries(replace(rotated, 11)), [["a", day(17)], ["c", day(101)]]);
+  for (const rule of [PROGRAM, rotated]) assertThrows(() => replace(rule, 17), Error, "no old token");
+});
+
 Deno.test("nothing but adding or deleting changes a revoked rule", () => {
   const revoked = revokeRule(PROGRAM, on(1));
   assertStrictEquals(suspendRule(revoked), revoked);

@@ -34,7 +34,7 @@ import {
 } from "../../fleet/access_rules/rule_changes.ts";
 import { AccessRuleStore } from "../../fleet/access_rules/rule_store.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
-import { ageOf, counted, someNames } from "../../fleet/display/format.ts";
+import { ageOf, counted, someNames, withDetail } from "../../fleet/display/format.ts";
 import { labelPairs, type Labels } from "../../fleet/resources/kind.ts";
 import { NatsBucketSpace } from "../../lib/bus/admin/bucket_space.ts";
 import { NatsBus } from "../../lib/bus/client/nats_bus.ts";
@@ -80,6 +80,7 @@ Examples:
 
 const ROTATE_HELP = `
 The new token is printed once, alone on standard output. If a token has leaked, use --overlap 0.
+If you lose the new token while the old one is still valid, use --replace-new.
 
 Examples:
   fleetctl access rotate stock-report --overlap 7d
@@ -133,6 +134,7 @@ interface RotateFlags extends Pick<AddFlags, "expires"> {
   /** In ms. */
   readonly overlap?: number;
   readonly finish?: boolean;
+  readonly replaceNew?: boolean;
 }
 
 export function addAccess(root: Command, runner: CommandRunner): void {
@@ -179,6 +181,7 @@ export function addAccess(root: Command, runner: CommandRunner): void {
           "Changed",
           (found, edit) => setRule(found, edit, { role, scope }),
           session,
+          changeText,
         );
         await sayGranted(after, "changed", session);
       });
@@ -191,6 +194,9 @@ export function addAccess(root: Command, runner: CommandRunner): void {
       "--overlap <time>",
       `how long the old token stays valid, from 0 to ${OVERLAP_MAX_DAYS}d (default: 1d)`,
       (text) => parseSpanMs(rotate, "--overlap", text, 0, OVERLAP_MAX_DAYS),
+    )
+    .addOption(
+      new Option("--replace-new", "replace a lost new token, and keep the old one").conflicts(["finish", "overlap"]),
     )
     .addOption(new Option("--finish", "end the old token now, and make no new one").conflicts(["expires", "overlap"]))
     .action((given, flags: RotateFlags) => {
@@ -283,11 +289,12 @@ async function change<T extends AccessRule | null>(
   action: string,
   decide: (found: FoundRule, edit: RuleEdit) => T,
   { core, editOf, runner, store }: Session,
+  detailOf: (rule: AccessRule, before: FoundRule) => string = (rule) => `${rule.holder}, ${briefGrantText(rule)}`,
 ): Promise<{ after: T; hasChanged: boolean }> {
   const { after, before } = await store.change(name, (found) => decide(found, editOf(name)));
   const rule = after ?? before;
   if (after !== before && rule !== null && rule !== "unreadable") {
-    const detail = `${rule.holder}, ${grantText(rule)}`;
+    const detail = detailOf(rule, before);
     await runner.recordOn(core, { kind: "access-rule", name: rule.name, action, detail });
   }
   return { after, hasChanged: after !== before };
@@ -302,6 +309,13 @@ async function addCommand(name: string, scope: RuleScope, flags: AddFlags, sessi
   }, session);
   if (token !== undefined) await showToken(token, after, session);
   await sayGranted(after, `added for a ${after.holder}`, session);
+  if (limitsPerson(after) && (await session.store.list()).rules.filter(limitsPerson).length === 1) {
+    await note(session.runner.world.terminal, `a person without a rule gets ${FREED}`);
+  }
+}
+
+function limitsPerson(rule: AccessRule): boolean {
+  return isPerson(rule) && !rule.allDevices;
 }
 
 /** Prints a result to standard error, because standard output is for the token alone. */
@@ -320,6 +334,20 @@ function grantText({ allDevices, role, selectors }: AccessRule): string {
   return `${role} on ${allDevices ? "all devices" : alternatives === "" ? "no device" : `the devices ${alternatives}`}`;
 }
 
+function devicesText({ allDevices, selectors }: RuleScope): string {
+  return allDevices ? "all" : selectors.map((one) => labelPairs(one)).join(" or ");
+}
+
+/** Says what a rule grants in few enough words for a table, such as `reader on region=north or region=south`. */
+function briefGrantText(rule: AccessRule): string {
+  return `${rule.role} on ${rule.allDevices ? "all devices" : devicesText(rule) || "no device"}`;
+}
+
+function changeText(rule: AccessRule, before: FoundRule): string {
+  const was = before === null || before === "unreadable" ? undefined : `was ${briefGrantText(before)}`;
+  return withDetail(briefGrantText(rule), was);
+}
+
 /** Says what a rule grants, and how many devices it covers now. */
 async function sayGranted(rule: AccessRule, done: string, session: Session): Promise<void> {
   const { core, runner } = session;
@@ -330,9 +358,15 @@ async function sayGranted(rule: AccessRule, done: string, session: Session): Pro
     using fleet = await runner.fleetOn(core);
     requireActiveStore(fleet, "read the devices");
     const devices = await fleet.store.list("Device");
-    const covered = devices.filter(({ metadata }) => coversDevice(rule, metadata.labels ?? {})).length;
-    if (covered > 0) await tell(session, `It covers ${covered} of ${counted(devices.length, "device")} now.`);
-    else await warn("it covers no device now; 'fleetctl get devices --show-labels' shows the labels");
+    const count = (scope: RuleScope) =>
+      devices.filter(({ metadata }) => coversDevice(scope, metadata.labels ?? {})).length;
+    const coversNone = "covers no device now; 'fleetctl get devices --show-labels' shows the labels";
+    const covered = count(rule);
+    if (covered === 0) return await warn(`it ${coversNone}`);
+    await tell(session, `It covers ${covered} of ${counted(devices.length, "device")} now.`);
+    for (const selector of rule.selectors) {
+      if (count({ selectors: [selector] }) === 0) await warn(`${labelPairs(selector).join()} ${coversNone}`);
+    }
   } catch (error) {
     if (!isFleetError(error)) throw error;
     await warn(`its devices were not counted: ${errorText(error)}`);
@@ -341,18 +375,30 @@ async function sayGranted(rule: AccessRule, done: string, session: Session): Pro
 
 const STILL_SUSPENDED = "the rule stays suspended until 'fleetctl access confirm'";
 
+/** Says how long the old token of a rule lasts that has just been rotated. */
+function oldTokenText({ changedAt, tokens }: AccessRule): string {
+  const until = tokens.at(-2)?.expiresAt;
+  return `the old token ${until && Date.parse(until) > Date.parse(changedAt) ? `works until ${until}` : "is refused"}`;
+}
+
 async function rotateCommand(name: string, flags: RotateFlags, session: Session): Promise<void> {
   const token = newApiToken(name);
   const rotation = {
     sha256: sha256Hex(token),
     lifetimeMs: flags.expires,
     overlapMs: flags.overlap ?? DEFAULT_OVERLAP_MS,
+    replaceNew: flags.replaceNew,
   };
-  const { after } = await change(name, "Rotated", (found, edit) => rotateToken(found, edit, rotation), session);
+  const action = flags.replaceNew ? "NewTokenReplaced" : "Rotated";
+  const { after } = await change(
+    name,
+    action,
+    (found, edit) => rotateToken(found, edit, rotation),
+    session,
+    oldTokenText,
+  );
   await showToken(token, after, session);
-  const old = after.tokens.at(-2);
-  const fate = old && Date.parse(old.expiresAt) > session.nowMs() ? `works until ${old.expiresAt}` : "is refused";
-  await tell(session, `access/${after.name} rotated: the old token ${fate}`);
+  await tell(session, `access/${after.name} rotated: ${oldTokenText(after)}`);
   if (after.state === "suspended") await note(session.runner.world.terminal, `warning: ${STILL_SUSPENDED}`);
 }
 
@@ -479,11 +525,7 @@ async function listCommand({ output }: OutputOptions, { nowMs, runner, store }: 
     { title: "FOR", cell: ({ holder }) => holder },
     { title: "ROLE", cell: ({ role }) => role },
     { title: "STATE", cell: ({ state }) => state },
-    {
-      title: "DEVICES",
-      cell: ({ allDevices, selectors }) => allDevices ? "all" : selectors.map((one) => labelPairs(one)).join(" or "),
-      cuttable: true,
-    },
+    { title: "DEVICES", cell: devicesText, cuttable: true },
     { title: "EXPIRES", cell: ({ expiresAt }) => expiresAt },
     { title: "OLD-TOKEN-UNTIL", optional: 2, cell: ({ previousExpiresAt }) => previousExpiresAt },
     { title: "CHANGED", optional: 3, cell: ({ changedAt }) => ageOf(changedAt, nowMs()) },

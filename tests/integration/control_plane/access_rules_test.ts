@@ -54,6 +54,9 @@ Deno.test("fleetctl access", async (t) => {
     );
     assertEquals([added.code, added.out], [0, ""], added.err);
     assertStringIncludes(added.err, "reader on the devices with region=north, or with region=south\nIt covers 2 of 3");
+    assertStringIncludes(added.err, "unless dashboard.json has requireAccessRules");
+    const next = await fleetctl(`${access} add bo --person --role reader -l region=north --or region=esat`);
+    assertMatch(next.err, /It covers 1 of 3 devices now.\n.*warning: region=esat covers no device now.*\n$/);
     const { err } = await fleetctl(`${access} set åsa@EXAMPLE.com -l region=north -l type=till`);
     assertMatch(err, /Åsa@example.com changed: .* with region=north and type=till\n.*warning: it covers no device/);
     await fails(`${access} add åsa@example.com --person --role reader --all-devices`, 4, "it exists");
@@ -80,8 +83,9 @@ Deno.test("fleetctl access", async (t) => {
 
   await t.step("rotates and revokes a token, which no list and no history shows", async () => {
     const first = await addProgram("stock");
-    const second = (await succeeds(`${access} rotate stock`)).trim();
-    assert(await admits(first) && await admits(second));
+    const lost = (await succeeds(`${access} rotate stock`)).trim();
+    const second = (await succeeds(`${access} rotate stock --replace-new`)).trim();
+    assertEquals([await admits(first), await admits(lost), await admits(second)], [true, false, true]);
     await succeeds(`${access} rotate stock --finish`);
     await succeeds(`${access} revoke stock --dry-run`);
     assertEquals([await admits(first), await admits(second)], [false, true]);
@@ -93,8 +97,11 @@ Deno.test("fleetctl access", async (t) => {
     const history = [...records.values()].map(({ value }) => JSON.parse(new TextDecoder().decode(value)));
     assertEquals(
       history.filter(({ name }) => name === "stock").map(({ action }) => action),
-      ["Added", "Rotated", "RotationFinished", "Revoked", "Added"],
+      ["Added", "Rotated", "NewTokenReplaced", "RotationFinished", "Revoked", "Added"],
     );
+    const detailOf = (done: string) => history.find(({ action }) => action === done).detail;
+    assertMatch(detailOf("Rotated"), /^the old token works until \d/);
+    assertEquals(detailOf("Changed"), "reader on region=north,type=till (was reader on region=north or region=south)");
     const lists = await succeeds(`${access} list -o json`) + await succeeds(`${access} list -o wide`);
     assertMatch(lists, /stock +program +reader +Active +all/);
     const shown = JSON.stringify(history) + lists + (await fleetctl(`${access} revoke ${third}`)).err;
