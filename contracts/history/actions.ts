@@ -5,7 +5,7 @@
  * @module
  */
 import { type Decoded, integer, object, optional } from "../core/codec.ts";
-import { detail, instant, reason, uuid } from "../core/formats.ts";
+import { detail, deviceId, instant, reason, uuid } from "../core/formats.ts";
 import { changeAuthor } from "./history_records.ts";
 
 /** The kinds of things whose changes are recorded as actions. */
@@ -20,6 +20,8 @@ export const actionRecord = object({
   name: detail,
   /** The UID of a created task run, which the operator's record of that run has too. */
   uid: optional(uuid),
+  /** The only device that the thing is for, as with a secret that was set for one device. */
+  device: optional(deviceId),
   /** What was done, such as `Created` or `Revoked`. */
   action: reason,
   /** The particulars for people, such as `for group shops`. */

@@ -32,6 +32,7 @@ export async function storeAction(bus: Buckets, author: ChangeAuthor, done: Acti
     kind: done.kind,
     name: bounded(done.name),
     uid: done.uid,
+    device: done.device,
     action: done.action,
     detail: done.detail ? bounded(done.detail) : undefined,
   });

@@ -16,7 +16,7 @@ import { type Device, DEVICE_ID_LABEL, type DeviceSpec } from "../../contracts/m
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { type Block, section, tableBlock, unlistedBlock } from "../display/blocks.ts";
 import { instantWithAge, joined, withDetail } from "../display/format.ts";
-import type { DeviceChange, DeviceHistoryEntry, DeviceHistoryStamp } from "../ports/fleet_access.ts";
+import type { Act, DeviceChange, DeviceHistoryEntry, DeviceHistoryStamp } from "../ports/fleet_access.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { fitsHistory } from "./changes.ts";
 import { authorText, LISTED_MAX } from "./restarts.ts";
@@ -55,6 +55,12 @@ function* labelEvents(before: Map<string, string>, after: Map<string, string>): 
   for (const [label, value] of before) {
     if (!after.has(label)) yield event("Unlabeled", `${label}=${value}`, label);
   }
+}
+
+/** What an event has done to its device. It leaves out a label's earlier value, which differs within one command. */
+export function effectOf({ action, detail, label }: Pick<Act, "action" | "detail" | "label">): string | undefined {
+  if (label === undefined) return detail;
+  return action === "Labeled" ? detail?.split(" ")[0] : label;
 }
 
 function* specEvents(before: DeviceSpec, after: DeviceSpec): Iterable<DeviceEvent> {

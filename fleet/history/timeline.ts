@@ -10,10 +10,12 @@ import type { ChangeAuthor, ChangeRecord } from "../../contracts/history/history
 import type { ReadRecord } from "../../contracts/history/reads.ts";
 import type { RestartRecord } from "../../contracts/history/restart.ts";
 import type { TaskHistoryRecord } from "../../contracts/tasks/task_run.ts";
+import { nearestName } from "../../lib/manifest/nearest_name.ts";
 import { joined } from "../display/format.ts";
 import type { Act } from "../ports/fleet_access.ts";
 import { specChangeText, taskText } from "./actions.ts";
 import { isDeletion } from "./changes.ts";
+import { effectOf } from "./device_events.ts";
 import { restartTargetText } from "./restarts.ts";
 
 /**
@@ -69,8 +71,49 @@ export interface ActFilter {
   /** A person's or a program's name, or a NATS login, in any case. */
   readonly by?: string | undefined;
   readonly device?: string | undefined;
+  /** One thing, as `KIND/NAME`. */
+  readonly target?: string | undefined;
   readonly sinceMs?: number | undefined;
   readonly untilMs?: number | undefined;
+}
+
+/** The names by which each filter finds an act. */
+const NAMES_OF = {
+  by: ({ author }: Act) => [author?.name, author?.login],
+  device: ({ device, kind, name }: Act) => [kind === "device" ? name : device],
+  target: ({ kind, name }: Act) => [`${kind}/${name}`],
+};
+const NAME_FILTERS = ["by", "device", "target"] as const;
+
+function selectActs(acts: readonly Act[], filter: ActFilter): Act[] {
+  const { sinceMs = -Infinity, untilMs = Infinity } = filter;
+  return acts.filter((act) => {
+    const atMs = Date.parse(act.at);
+    return sinceMs <= atMs && atMs <= untilMs && NAME_FILTERS.every((key) => hasName(act, key, filter[key]));
+  });
+}
+
+function hasName(act: Act, key: keyof typeof NAMES_OF, wanted: string | undefined): boolean {
+  return wanted === undefined || NAMES_OF[key](act).some((name) => name?.toLowerCase() === wanted.toLowerCase());
+}
+
+/** A name in a filter that no act has. */
+export interface AbsentName {
+  readonly name: string;
+  /** Names that acts do have, and that the user may have meant. */
+  readonly similar: readonly string[];
+}
+
+/** Finds the names in a filter that no act of the filter's time has. */
+export function absentNames(acts: readonly Act[], filter: ActFilter): AbsentName[] {
+  const inTime = selectActs(acts, { sinceMs: filter.sinceMs, untilMs: filter.untilMs });
+  return NAME_FILTERS.flatMap((key) => {
+    const name = filter[key];
+    if (name === undefined || inTime.some((act) => hasName(act, key, name))) return [];
+    const known = [...new Set(inTime.flatMap(NAMES_OF[key]))].filter((one) => one !== undefined).sort();
+    const longer = known.filter((one) => one.toLowerCase().includes(name.toLowerCase()));
+    return [{ name, similar: longer.length > 0 ? longer : [nearestName(name, known) ?? []].flat() }];
+  });
 }
 
 /** One line of the history: one action of one author, on one thing or on many devices. */
@@ -80,19 +123,13 @@ export interface TimelineEntry extends Pick<Act, "action" | "at" | "author" | "k
 }
 
 /**
- * Selects acts, and joins those that one author has done to many devices at once.
+ * Selects acts, and joins the equal ones that one author has done to many devices at once.
  *
  * @param acts Of two with the same time, the earlier comes first
  * @returns the entries, newest first
  */
 export function timelineOf(acts: readonly Act[], filter: ActFilter): TimelineEntry[] {
-  const { by, device, sinceMs = -Infinity, untilMs = Infinity } = filter;
-  const isBy = (name: string | undefined) => name?.toLowerCase() === by?.toLowerCase();
-  const selected = acts
-    .filter(({ author }) => by === undefined || isBy(author?.name) || isBy(author?.login))
-    .filter(({ kind, name }) => device === undefined || (kind === "device" && name === device))
-    .map((act) => ({ act, atMs: Date.parse(act.at) }))
-    .filter(({ atMs }) => sinceMs <= atMs && atMs <= untilMs)
+  const selected = selectActs(acts, filter).map((act) => ({ act, atMs: Date.parse(act.at) }))
     .sort((a, b) => a.atMs - b.atMs);
   const entries: TimelineEntry[] = [];
   const latestAlike = new Map<string, { readonly index: number; readonly atMs: number }>();
@@ -100,7 +137,7 @@ export function timelineOf(acts: readonly Act[], filter: ActFilter): TimelineEnt
   for (const { act: { action, at, author, detail, kind, label, name, outcome }, atMs } of selected) {
     let index = entries.length;
     if (kind === "device") {
-      const key = JSON.stringify([author, action, label, outcome]);
+      const key = JSON.stringify([author, action, outcome, effectOf({ action, detail, label })]);
       const alike = latestAlike.get(key);
       // A device joins no entry before its own latest one, so that its acts stay in order.
       const canJoin = alike && atMs - alike.atMs <= SAME_ENTRY_MS && alike.index > (latestOfDevice.get(name) ?? -1);

@@ -171,6 +171,8 @@ export interface Action {
   readonly detail?: string | undefined;
   /** The UID of a created task run. */
   readonly uid?: string | undefined;
+  /** The only device that the thing is for. */
+  readonly device?: string | undefined;
 }
 
 /** One thing that somebody has done, from any kind of record in the history. */

@@ -58,7 +58,13 @@ export async function idOfHost(name: string, devices: readonly Device[], termina
 /** Resolves a device id or a host name. An id must work while the resource store is down, so it reads no Devices. */
 export async function findDevice(name: string, core: BusCore, runner: CommandRunner): Promise<string> {
   if (accepts(deviceId, name) && await new NatsBucket(core, BUCKETS.deviceInfo).get(deviceKey(name))) return name;
-  return await idOfHost(name, await readDevices(core, runner), runner.world.terminal);
+  const { terminal } = runner.world;
+  const devices = await devicesOrNone(terminal, async () => {
+    using fleet = await runner.fleetOn(core);
+    requireActiveStore(fleet, "read the devices");
+    return await fleet.store.list("Device");
+  });
+  return await idOfHost(name, devices, terminal);
 }
 
 /**
@@ -80,12 +86,9 @@ export async function findLogSource(
 }
 
 /** Lists the devices. If that fails, warns and returns none, so that the command treats the name as an id. */
-async function readDevices(core: BusCore, runner: CommandRunner): Promise<Device[]> {
-  const { terminal } = runner.world;
+export async function devicesOrNone(terminal: Terminal, list: () => Promise<Device[]>): Promise<Device[]> {
   try {
-    using fleet = await runner.fleetOn(core);
-    requireActiveStore(fleet, "read the devices");
-    return await withProgress(terminal, "reading devices", () => fleet.store.list("Device"));
+    return await withProgress(terminal, "reading devices", list);
   } catch (error) {
     if (!isFleetError(error)) throw error;
     await note(terminal, `warning: host names are unknown: ${error.message}`);

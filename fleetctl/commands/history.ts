@@ -4,25 +4,29 @@
  * @module
  */
 import type { Command } from "commander";
-import { deviceId } from "../../contracts/core/formats.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { counted, partialList, someNames, withDetail } from "../../fleet/display/format.ts";
 import { authorText } from "../../fleet/history/restarts.ts";
-import { type TimelineEntry, timelineOf } from "../../fleet/history/timeline.ts";
+import { absentNames, type TimelineEntry, timelineOf } from "../../fleet/history/timeline.ts";
 import { parseTail, parseTime } from "../../fleet/requests/log_options.ts";
 import type { LogTime } from "../../fleet/requests/log_pages.ts";
-import { printableJson } from "../../lib/printable.ts";
+import { printable, printableJson } from "../../lib/printable.ts";
 import { inputError } from "../../lib/program.ts";
-import { asOption, decodeArgument, outputOption, type OutputOptions } from "../arguments.ts";
+import { asOption, idOrHostName, outputOption, type OutputOptions } from "../arguments.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { devicesOrNone, idOfHost } from "./device_lookup.ts";
 import { tableLayout } from "./listing.ts";
 
 const TABLE_LIMIT_DEFAULT = 100;
 /** How many different details a row of the table shows. */
 const DETAILS_MAX = 2;
+/** The longest cells of the table. In a pipe nothing wraps, so one long cell would widen every row. */
+const TARGET_MAX_CHARS = 50;
+const DETAIL_MAX_CHARS = 80;
 
 const HELP = `
 Lists changes of devices, releases, deployments, tasks, schedules, join tokens, secrets and access rules,
@@ -39,11 +43,13 @@ Examples:
   fleetctl history --since 1d                  what happened since yesterday
   fleetctl history --by north-desk --since 7d  what one person or program did
   fleetctl history --device device-1           who touched this device
-  fleetctl history --since 30d -o json         every entry, with all of its devices`;
+  fleetctl history secret/pay-key              who set or deleted this secret
+  fleetctl history --since 30d -o json         every entry, with all of its devices and details`;
 
 interface HistoryOptions extends OutputOptions {
   readonly by?: string;
   readonly device?: string;
+  readonly target?: string | undefined;
   readonly since?: LogTime;
   readonly until?: LogTime;
   readonly limit?: number;
@@ -51,9 +57,10 @@ interface HistoryOptions extends OutputOptions {
 
 export function addHistory(root: Command, runner: CommandRunner): void {
   root.command("history").description("list who did what across the fleet")
-    .option("--by <name>", "only what this person, program or NATS login did; case does not count")
-    .option("--device <id>", "only what was done to this device", (id) => {
-      return decodeArgument(root, () => deviceId(id, "--device"));
+    .argument("[target]", "only what was done to this KIND/NAME, as the column TARGET shows it")
+    .option("--by <name>", "only what this person, program or NATS login did; case does not count", (by) => by.trim())
+    .option("--device <device>", "only what was done to the device with this id or host name", (name) => {
+      return idOrHostName(root, name);
     })
     .option("--since <time>", "only from this age or time on, such as 7d or 2026-01-31T12:00Z", asOption(parseTime))
     .option("--until <time>", "only up to this age or time", asOption(parseTime))
@@ -64,12 +71,14 @@ export function addHistory(root: Command, runner: CommandRunner): void {
     )
     .addOption(outputOption(["table", "json", "wide"]))
     .addHelpText("after", HELP)
-    .action((options: HistoryOptions) => runner.runConnected(historyCommand, options));
+    .action((target: string | undefined, options: HistoryOptions) =>
+      runner.runConnected(historyCommand, { ...options, target })
+    );
 }
 
 function detailText({ targets }: TimelineEntry): string | undefined {
   const details = [...new Set(targets.flatMap(({ detail }) => detail ?? []))];
-  return partialList(details.slice(0, DETAILS_MAX), details.length) || undefined;
+  return bounded(partialList(details.slice(0, DETAILS_MAX), details.length), DETAIL_MAX_CHARS) || undefined;
 }
 
 function targetText({ kind, targets }: TimelineEntry): string {
@@ -81,13 +90,13 @@ const COLUMNS: readonly Column<TimelineEntry>[] = [
   { title: "AT", cell: ({ at }) => at.replace(/\.\d+Z$/, "Z") },
   { title: "BY", cuttable: true, cell: ({ author }) => author && authorText(author) },
   { title: "ACTION", cell: ({ action, outcome }) => withDetail(action, outcome?.toLowerCase()) },
-  { title: "TARGET", cuttable: true, cell: targetText },
+  { title: "TARGET", cuttable: true, cell: (entry) => bounded(targetText(entry), TARGET_MAX_CHARS) },
   { title: "DETAIL", cuttable: true, cell: detailText },
   { title: "COMMAND", cuttable: true, optional: 1, cell: ({ author }) => author?.command },
 ];
 
 async function historyCommand(options: HistoryOptions, { fleet, terminal }: CommandContext): Promise<ExitCode> {
-  const { by, device, output, limit = output === "json" ? Infinity : TABLE_LIMIT_DEFAULT } = options;
+  const { by, output, target, limit = output === "json" ? Infinity : TABLE_LIMIT_DEFAULT } = options;
   const nowMs = fleet.nowMs();
   const [sinceMs, untilMs] = [options.since, options.until].map((time) =>
     time && ("ageS" in time ? nowMs - 1_000 * time.ageS : time.atUs / 1_000)
@@ -96,11 +105,25 @@ async function historyCommand(options: HistoryOptions, { fleet, terminal }: Comm
     throw inputError("--since must be earlier than --until, as in --since 7d --until 1d");
   }
   const { found, unreadable } = await withProgress(terminal, "reading the history", () => fleet.acts(sinceMs));
-  const entries = timelineOf(found, { by, device, sinceMs, untilMs });
+  let { device } = options;
+  // An id in the history takes precedence over a host name, even if its device has been deleted.
+  if (device !== undefined && timelineOf(found, { device }).length === 0) {
+    device = await idOfHost(device, await devicesOrNone(terminal, () => fleet.store.list("Device")), terminal);
+  }
+  const filter = { by, device, target, sinceMs, untilMs };
+  const entries = timelineOf(found, filter);
   const items = entries.slice(0, limit);
   if (output === "json") await terminal.out(printableJson({ items }));
   else if (items.length > 0) await terminal.out(renderTable(COLUMNS, items, tableLayout(output, terminal)));
-  else if (entries.length === 0) await note(terminal, "the history has no such entries");
+  if (entries.length === 0) {
+    const absent = absentNames(found, filter);
+    const where = (sinceMs ?? untilMs) === undefined ? "the history" : "the history of that time";
+    for (const { name, similar } of absent) {
+      const hint = similar.length === 0 ? "" : `; it has ${someNames(similar)}`;
+      await note(terminal, printable(`"${name}" appears nowhere in ${where}${hint}`));
+    }
+    if (absent.length === 0 && output !== "json") await note(terminal, "the history has no such entries");
+  }
   if (entries.length > limit) {
     await note(terminal, `showing the newest ${limit} of ${entries.length}; --limit all shows the rest`);
   }

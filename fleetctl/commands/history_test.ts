@@ -125,12 +125,59 @@ Deno.test("history selects by author and time, and says what it leaves out", asy
   }
   assertEquals(await names(`--until ${ago(HOUR_MS + 1)}`), ["t2"]);
   assertEquals((await runLine(fleet, "history --since 1h --until 2h")).code, 2);
-  assertStringIncludes((await runLine(fleet, "history --by bo")).err, "no such entries");
+  assertStringIncludes((await runLine(fleet, "history token/t0 --by bob")).err, "no such entries");
 
   await fleet.reportAt(BUCKETS.taskHistory, "action.broken", {}, 0);
   const { code, err, out } = await runLine(fleet, "history --limit 1");
   assert(code === 0 && out.includes("token/t0") && !out.includes("token/t1") && !out.includes("\u202e"), out);
   assertMatch(err, /the newest 1 of 3.*\n.*skipping 1 unreadable record: action\.broken/);
+});
+
+Deno.test("history selects a device by its id or host name, with its secrets, and one thing by KIND/NAME", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.device("d0", ["edge"], sampleDeviceStatus({ inventory: { hostName: "till-7" } }));
+  await runAsAda(fleet, "secret set pay-key --device d0 --from-file f", "hunter2");
+  await runAsAda(fleet, "secret delete pay-key --device d0 --yes");
+  await runAsAda(fleet, "secret set db --group edge --from-file f", "hunter2");
+  const expected = ["ada Deleted secret pay-key device d0", "ada Set secret pay-key device d0"];
+  for (const options of ["--device d0", "secret/pay-key"]) assertEquals(await lines(fleet, options), expected);
+  assertStringIncludes((await runLine(fleet, "history --device till-7")).out, "secret/pay-key");
+
+  // A deleted device had the id that d0 now reports as its host name.
+  const stamp = { at: ago(0), author: { command: "fleetctl" } };
+  await fleet.access.recordDeviceChanges(stamp, [{ deviceId: "till-7", events: [{ action: "Deleted" }] }]);
+  assertEquals(await lines(fleet, "--device till-7"), ["- Deleted device till-7"]);
+});
+
+Deno.test("history names the similar names that it has, if a filter's name appears nowhere", async () => {
+  const fleet = await MemoryFleet.open();
+  const author = { name: "jo.berg@example.com", login: "admin@admins", command: "fleetctl" };
+  const held = { deviceId: "device-2", events: [{ action: "Held" }] };
+  await fleet.access.recordDeviceChanges({ at: ago(HOUR_MS), author }, [held]);
+  const cases = {
+    "--by admin": '"admin" appears nowhere in the history; it has admin@admins\n',
+    "--by jo.berg -o json": "; it has jo.berg@example.com\n",
+    "--device devcie-2": "; it has device-2\n",
+    "device-2": "; it has device/device-2\n",
+    "--by admin@admins --since 1m": "appears nowhere in the history of that time\n",
+  };
+  for (const [options, text] of Object.entries(cases)) {
+    assertStringIncludes((await runLine(fleet, `history ${options}`)).err, text);
+  }
+  assertEquals(await lines(fleet, "--by \tadmin@admins\t"), ["jo.berg@example.com Held device device-2"]);
+});
+
+Deno.test("different values of a label are separate entries, and only the table cuts a long detail", async () => {
+  const fleet = await MemoryFleet.open();
+  const [north, south] = ["region=north", `region=${"s".repeat(200)}`];
+  const changes = [north, south, north].map((detail, index) => (
+    { deviceId: `d${index}`, events: [{ action: "Labeled", label: "region", detail }] }
+  ));
+  await fleet.access.recordDeviceChanges({ at: ago(0), author: { command: "fleetctl label" } }, changes);
+  const devices = (await entries(fleet)).map(({ targets }) => targets.map(({ name }) => name).sort().join());
+  assertEquals(devices.sort(), ["d0,d2", "d1"]);
+  assert((await lines(fleet)).includes(`- Labeled device d1 ${south}`));
+  assertMatch((await runLine(fleet, "history")).out, / region=s{72}… /);
 });
 
 Deno.test("an ended task is listed once, without an author if it came from kubectl, and not if it was due", async () => {

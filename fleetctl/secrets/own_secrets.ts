@@ -23,7 +23,7 @@ export function stampOf({ author, fleet }: CommandContext) {
 /** Records a change of a secret in the history, with only the secret's name and its group or device. */
 export function recordSecret({ device, group, name, type }: SecretRef, action: string, context: CommandContext) {
   const detail = device === undefined ? `group ${group}` : `device ${device}`;
-  return recordAction(context, { kind: type === "login" ? "registry-login" : "secret", name, action, detail });
+  return recordAction(context, { kind: type === "login" ? "registry-login" : "secret", name, device, action, detail });
 }
 
 /**
