@@ -7,7 +7,12 @@ import { isOptional, object } from "../../contracts/core/codec.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { deviceId } from "../../contracts/core/formats.ts";
 import { described, type Schema, schemaOf } from "../../contracts/core/schema.ts";
-import { REQUESTS_BURST, REQUESTS_PER_SECOND, RULE_OPEN_REQUESTS_MAX } from "../model/rate_limit.ts";
+import {
+  DEVICE_OPEN_REQUESTS_MAX,
+  REQUESTS_BURST,
+  REQUESTS_PER_SECOND,
+  RULE_OPEN_REQUESTS_MAX,
+} from "../model/rate_limit.ts";
 import { type DocumentName, DOCUMENTS } from "./documents.ts";
 import { API_ROOT, type Route, ROUTES } from "./routes.ts";
 
@@ -22,7 +27,7 @@ const ERRORS = {
   409: "E_STATE: the device is busy; try again later. E_LOGS, E_LOGS_OFF, E_NO_USAGE, E_HELP_DESK_OFF: the device or " +
     "the dashboard is not set up for this.",
   429: `E_RATE_LIMIT: an access rule may send ${REQUESTS_BURST} requests at once and then ${REQUESTS_PER_SECOND} a ` +
-    `second, and have ${RULE_OPEN_REQUESTS_MAX} requests to devices open.`,
+    `second, and have ${RULE_OPEN_REQUESTS_MAX} requests to devices open, ${DEVICE_OPEN_REQUESTS_MAX} of them to one device.`,
   502: "E_DEVICE_OFFLINE: the device does not answer. E_RESTART: the restart has failed. E_DECODE: the device's " +
     "answer is unreadable.",
   503: "The fleet cannot be read now, which says nothing about the token: E_BUS_UNREACHABLE, E_NOT_READY, " +

@@ -25,7 +25,7 @@ import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { printable } from "../../lib/printable.ts";
 import { inputError } from "../../lib/program.ts";
 import { RESTART, type RunCommand } from "./actions.ts";
-import { RULE_OPEN_REQUESTS_MAX } from "./rate_limit.ts";
+import { DEVICE_OPEN_REQUESTS_MAX, RULE_OPEN_REQUESTS_MAX } from "./rate_limit.ts";
 
 /** How long the network may take for a device's answer, in ms. It allows for a slow link, as no page can raise it. */
 const ANSWER_TIMEOUT_MS = 45_000;
@@ -91,7 +91,7 @@ export class HelpDesk implements AsyncDisposable {
   readonly #sender: KeptConnection;
   readonly #tokens = new ReplyTokens();
   /** The open requests of access rules. */
-  readonly #open = new Set<Pick<Caller, "name">>();
+  readonly #open = new Set<{ readonly name: string; readonly device: string }>();
 
   /**
    * Prepares the help desk. It connects only when it is asked, so a refused login leaves the other pages working.
@@ -119,11 +119,8 @@ export class HelpDesk implements AsyncDisposable {
   }
 
   async #ask<T>({ command, hasRule, name }: Caller, device: string, work: (errand: Errand) => Promise<T>): Promise<T> {
-    if (hasRule && [...this.#open].filter((other) => other.name === name).length >= RULE_OPEN_REQUESTS_MAX) {
-      const message = `Cannot ask ${device}: ${name} has ${RULE_OPEN_REQUESTS_MAX} requests to devices open already`;
-      throw new FleetError(message, { code: "E_RATE_LIMIT" });
-    }
-    const request = { name };
+    if (hasRule) this.#requireRoom(name, device);
+    const request = { name, device };
     if (hasRule) this.#open.add(request);
     try {
       const link = { reader: await this.#reader.get(), sender: await this.#sender.get(), tokens: this.#tokens };
@@ -132,6 +129,17 @@ export class HelpDesk implements AsyncDisposable {
     } finally {
       this.#open.delete(request);
     }
+  }
+
+  #requireRoom(name: string, device: string): void {
+    const ofRule = [...this.#open].filter((other) => other.name === name);
+    const toDevice = ofRule.filter((other) => other.device === device);
+    const tooMany = (requests: string) =>
+      new FleetError(`Cannot ask ${device}: ${name} has ${requests} open already; wait a minute, and try again`, {
+        code: "E_RATE_LIMIT",
+      });
+    if (toDevice.length >= DEVICE_OPEN_REQUESTS_MAX) throw tooMany(`${toDevice.length} requests to this device`);
+    if (ofRule.length >= RULE_OPEN_REQUESTS_MAX) throw tooMany(`${ofRule.length} requests to devices`);
   }
 }
 

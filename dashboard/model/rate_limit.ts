@@ -10,6 +10,8 @@ export const REQUESTS_PER_SECOND = 5;
 export const REQUESTS_BURST = 100;
 /** How many requests to devices a rule may have open. All rules share the help desk's few reply subjects. */
 export const RULE_OPEN_REQUESTS_MAX = 4;
+/** How many of those may be to one device, so that a dead device leaves room for the others. */
+export const DEVICE_OPEN_REQUESTS_MAX = 2;
 
 const SPACING_MS = 1_000 / REQUESTS_PER_SECOND;
 
