@@ -31,7 +31,7 @@ export async function requireLogs(link: DeviceLink, device: string): Promise<voi
 /**
  * Sends one log request to a device, and returns the answer.
  *
- * @param id Names the reply subject. Reuse it in a retry, so that a late answer to the first request is accepted too
+ * @param retryId Names the reply subject. Reuse it in a retry, so that a late answer to the first request is accepted too
  * @throws {FleetError} `E_DEVICE_OFFLINE`; `E_NOT_FOUND` or `E_LOGS` if the device refuses; `E_BUS_*`
  */
 export async function askForLogs(
@@ -39,10 +39,13 @@ export async function askForLogs(
   device: string,
   request: LogRequest,
   timeoutMs: number,
-  id: string = crypto.randomUUID(),
+  retryId?: string,
 ): Promise<LogAnswer> {
   const requests = requestsTo(link, device);
-  const ifSilent = `it is offline, or its link is slow: lower --tail${isHelpDesk(link) ? "" : " or raise --timeout"}`;
+  const orSlow = `or its link is slow: lower --tail${isHelpDesk(link) ? "" : " or raise --timeout"}`;
+  // A retry must not wait for a read of the heartbeat, during which it would miss the late answer.
+  const ifSilent = retryId ? `it is offline, ${orSlow}` : async () => `${await requests.mayBeOffline()}, ${orSlow}`;
+  const id = retryId ?? crypto.randomUUID();
   const bytes = await requests.send({ subject: logsSubject(device), body: request, id, timeoutMs, ifSilent });
   if (bytes === null) throw requests.error("E_DEVICE_OFFLINE", "it is offline");
   const { refusal, ...answer } = decodeBytes(logAnswer, bytes, LOG_ANSWER_MAX_BYTES);

@@ -12,7 +12,7 @@ import { answerPrefix, ANSWERS_PROBE_SUBJECT, USER_INFO_SUBJECT } from "../../co
 import { decodeHeartbeatTime } from "../access/read_buckets.ts";
 import { CLOCK_STEP_KEY } from "../liveness/clock_step.ts";
 import { hostNameHint } from "../devices/listing/search.ts";
-import { age } from "../display/format.ts";
+import { age, withDetail } from "../display/format.ts";
 import { getHeartbeat } from "../access/heartbeat_copies.ts";
 import { staleAtMs } from "../liveness/liveness.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
@@ -49,7 +49,7 @@ interface DeviceRequest {
   readonly id: string;
   readonly timeoutMs: number;
   /** What to tell the user if no answer comes. */
-  readonly ifSilent: string;
+  readonly ifSilent: string | (() => Promise<string>);
 }
 
 export class DeviceRequests {
@@ -86,7 +86,8 @@ export class DeviceRequests {
     if (viewer !== undefined) throw new ReadOnlyError(this.#what, viewer);
     const entry = await new NatsBucket(this.#reader, BUCKETS.deviceInfo).get(deviceKey(this.#device));
     if (entry === null) {
-      throw this.error("E_NOT_FOUND", `no agent has reported under this name${hostNameHint(this.#device)}`);
+      const hint = this.#helpDesk ? "" : hostNameHint(this.#device);
+      throw this.error("E_NOT_FOUND", `no agent has reported under this name${hint}`);
     }
     return decodeBytes(deviceInfo, entry.value, documentMaxBytes(BUCKETS.deviceInfo));
   }
@@ -103,19 +104,31 @@ export class DeviceRequests {
     }
     // The heartbeat is checked because NATS takes minutes to notice that a device has lost power. Until then, a request
     // to that device would just time out.
-    const heartbeats = new NatsBucket(this.#reader, BUCKETS.deviceHeartbeat);
-    const heartbeat = await getHeartbeat(heartbeats, deviceKey(this.#device)).catch(ignoreNoResponder);
+    const heartbeat = await this.#heartbeat(deviceKey(this.#device)).catch(ignoreNoResponder);
     // Without a heartbeat, assume that the device is reachable. A restart of NATS can erase the heartbeat of an online
     // device.
     if (heartbeat === null) return;
     const nowMs = await this.brokerNowMs();
-    if (nowMs <= staleAtMs(decodeHeartbeatTime(heartbeat, await getHeartbeat(heartbeats, CLOCK_STEP_KEY)))) return;
+    if (nowMs <= staleAtMs(decodeHeartbeatTime(heartbeat, await this.#heartbeat(CLOCK_STEP_KEY)))) return;
     const problem = `it is offline; its last heartbeat came ${age(nowMs - heartbeat.receivedAtMs)} ago`;
     throw this.error("E_DEVICE_OFFLINE", ifOffline === undefined ? problem : `${problem}; ${ifOffline}`);
   }
 
+  /** The likeliest cause of a timeout: a dead device counts as online until its heartbeat is stale. */
+  async mayBeOffline(): Promise<string> {
+    const reads = [this.#heartbeat(deviceKey(this.#device)), this.brokerNowMs()] as const;
+    // A failure of these reads must not hide the timeout.
+    const [heartbeat, nowMs] = await Promise.all(reads).catch(() => [null, 0] as const);
+    const last = heartbeat ? `its last heartbeat came ${age(nowMs - heartbeat.receivedAtMs)} ago` : undefined;
+    return withDetail("it may have just gone offline", last);
+  }
+
   brokerNowMs(): Promise<number> {
     return readBrokerTimeMs(this.#core);
+  }
+
+  #heartbeat(key: string) {
+    return getHeartbeat(new NatsBucket(this.#reader, BUCKETS.deviceHeartbeat), key);
   }
 
   async #carriesAnswers(): Promise<boolean> {
@@ -139,9 +152,10 @@ export class DeviceRequests {
     const answering = this.#helpDesk
       ? requestAsHelpDesk(this.#helpDesk, { device: this.#device, subject, data, timeoutMs, what: this.#what })
       : this.#core.call(this.#what, () => this.#core.connection.request(subject, data, options));
-    const message = await answering.catch((error) => {
+    const message = await answering.catch(async (error) => {
       if (!isFleetError(error, "E_BUS_TIMEOUT")) return ignoreNoResponder(error);
-      throw this.error("E_DEVICE_OFFLINE", `no answer in ${timeoutMs / 1_000} s; ${ifSilent}`);
+      const advice = typeof ifSilent === "string" ? ifSilent : await ifSilent();
+      throw this.error("E_DEVICE_OFFLINE", `no answer in ${timeoutMs / 1_000} s; ${advice}`);
     });
     // Others can make a JetStream consumer deliver here, but such a message keeps the subject of its stored key.
     if (message !== null && (message.reply || !message.subject.startsWith(`${answerPrefix(this.#device)}.`))) {

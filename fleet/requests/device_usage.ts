@@ -30,7 +30,7 @@ export async function requestUsage(link: DeviceLink, device: string, timeoutMs: 
     body: {},
     id: crypto.randomUUID(),
     timeoutMs: USAGE_ANSWERS_WITHIN_MS + timeoutMs,
-    ifSilent: "it is offline, or too busy to answer",
+    ifSilent: async () => `${await requests.mayBeOffline()}, or it is too busy to answer`,
   });
   if (bytes === null) throw requests.error("E_DEVICE_OFFLINE", "it is offline, or its agent is still starting");
   return decodeBytes(usageAnswer, bytes, USAGE_ANSWER_MAX_BYTES);
