@@ -111,14 +111,22 @@ function connect(nats: NatsSettings) {
   return connectBus({ servers, name: "fleet-dashboard", auth: natsAuth(nats), ...caFile && { tls: { caFile } } });
 }
 
-async function helpDeskOf({ helpDesk, nats }: DashboardConfig) {
+async function helpDeskOf({ helpDesk, nats }: DashboardConfig, log: Logger) {
   if (helpDesk === undefined) return undefined;
   const { passwordFile, proxySecretFile, user } = helpDesk;
   const logins = { reader: nats, sender: { ...nats, user, passwordFile } };
-  return {
-    proxySecret: (await readSecretFile(proxySecretFile)).trim(),
-    desk: new HelpDesk(user, async (role) => (await connect(logins[role])).core),
-  };
+  const desk = new HelpDesk(user, async (role) => {
+    const [key, fields] = [`help desk ${role}`, { user: logins[role].user }];
+    try {
+      const { core } = await connect(logins[role]);
+      log.state(key, "the help desk has connected to NATS", fields);
+      return core;
+    } catch (error) {
+      log.state(key, "the help desk cannot connect to NATS", { ...fields, error: errorText(error) }, "warn");
+      throw error;
+    }
+  });
+  return { proxySecret: (await readSecretFile(proxySecretFile)).trim(), desk };
 }
 
 /**
@@ -141,7 +149,7 @@ export async function serveDashboard(
     requireAccessRules = false,
   } = config;
   const fleetName = config.name || URL.parse(nats.servers[0] ?? "")?.hostname || "fleet";
-  const helpDesk = await helpDeskOf(config);
+  const helpDesk = await helpDeskOf(config, log);
   await using _desk = helpDesk?.desk;
   await using dashboard = new Dashboard({ host, port, fleetName, behindProxy, helpDesk, requireAccessRules, log });
   log.info("serving the dashboard", { host, port: dashboard.port });
