@@ -82,8 +82,8 @@ def measure_containers(api):
         try:
             usage = api.call("getDeviceUsage", name=device["name"])
         except ApiError as error:
-            # These two statuses concern only this device.
-            if error.status not in (409, 502):
+            # These statuses concern only this device. With 404, it has left the region since it was listed.
+            if error.status not in (404, 409, 502):
                 raise
             print(f"Skipping {device['name']}: {error}", file=sys.stderr)
             continue
