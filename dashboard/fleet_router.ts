@@ -173,7 +173,7 @@ export class FleetRouter {
     for (const action of [START_RUN, APPLY]) add(action);
     add(RESTART, "Device");
     app.get("/devices/:name/logs", this.#deviceHandler(deviceLogsPage));
-    app.get("/devices/:name/usage", this.#deviceHandler((_visit, { metadata }, run) => usagePage(metadata.name, run)));
+    app.get("/devices/:name/usage", this.#deviceHandler((_visit, device, run) => usagePage(namesOf(device), run)));
   }
 
   /** Handles a page that runs a command, and refuses visitors who lack the ability. */
@@ -218,6 +218,9 @@ export class FleetRouter {
 
 async function deviceLogsPage(visit: Visit, device: Device, run: RunCommand): Promise<Page> {
   const containers = (await visit.rowsWithContainers([device])).flatMap((row) => containersOf(row, visit.nowMs));
-  const { metadata: { name }, status } = device;
-  return await logsPage({ name, hostName: status?.inventory?.hostName, containers }, visit, run);
+  return await logsPage({ ...namesOf(device), containers }, visit, run);
+}
+
+function namesOf({ metadata, status }: Device) {
+  return { name: metadata.name, hostName: status?.inventory?.hostName };
 }

@@ -26,8 +26,13 @@ import { PROBLEM_RECORDS } from "../../fleet/devices/advice/problems.ts";
 import { DEVICE_STATES, type DeviceState, deviceStateAt } from "../../fleet/devices/health/device_state.ts";
 import { type DeviceProblemCode, deviceProblems } from "../../fleet/devices/health/health.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
-import { containersOf, type DeviceContainer, isUnreplaced } from "../../fleet/devices/listing/containers.ts";
-import { withCause } from "../../fleet/display/format.ts";
+import {
+  containersOf,
+  type DeviceContainer,
+  isUnreplaced,
+  runsPrevious,
+} from "../../fleet/devices/listing/containers.ts";
+import { withCause, withDetail } from "../../fleet/display/format.ts";
 import type { ReceivedStatus } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/resources/kind.ts";
 import { printable } from "../../lib/printable.ts";
@@ -125,7 +130,8 @@ function stateOf(one: DeviceContainer) {
   return one.isRestored || isUnreplaced(one) ? "running" : one.state;
 }
 
-function isFailing(state: string): boolean {
+/** Whether a container in this state needs a person. */
+export function isFailing(state: string): boolean {
   return state === "failed" || state === "restarting";
 }
 
@@ -139,21 +145,21 @@ function problemsOf(row: ResourceRow<Device>, state: DeviceState): Problem[] {
       const isUndated = code === "DevicesSilent" && row.heartbeatAtMs === undefined;
       return defined({ code, message, since: isUndated ? undefined : since });
     });
-  const failing = (row.deployments ?? []).flatMap((report) => deploymentProblem(report) ?? []);
+  const failing = (row.deployments ?? []).flatMap((report) => deploymentProblem(row, report) ?? []);
   if (state !== "down" || failing.length > 0) return [...own, ...failing];
   const { reason, since } = row.status?.applications ?? {};
   return [...own, defined({ code: "DevicesDown", message: withCause("An application does not run", reason), since })];
 }
 
-function deploymentProblem(report: ReceivedStatus): Problem | undefined {
+function deploymentProblem(row: ResourceRow<Device>, report: ReceivedStatus): Problem | undefined {
   const { containers, deploymentId, healthy, name = deploymentId, phase, since } = report;
   const failed = containers.find(({ state }) => isFailing(state));
   if (phase !== "failed" && healthy !== false && failed === undefined) return undefined;
-  const what = failed ? `Container ${name}/${failed.name} is failing` : `Deployment ${name} is failing`;
-  return {
-    code: "DeploymentFailing",
-    message: withCause(what, failed?.reason ?? report.reason),
-    deployment: name,
-    since,
-  };
+  const subject = failed ? `${name}/${failed.name}` : name;
+  const cause = failed?.reason ?? report.reason;
+  // "Is failing" would have a help desk restart a container that works.
+  const message = runsPrevious({ ...row, deployments: [report] })
+    ? `${withDetail(`An update of ${subject} failed`, cause)}; the previous version runs`
+    : withCause(`${failed ? "Container" : "Deployment"} ${subject} is failing`, cause);
+  return { code: "DeploymentFailing", message, deployment: name, since };
 }

@@ -109,7 +109,10 @@ export class ScopedFleet {
   /** @throws {FleetError} `E_NOT_FOUND`, alike for a missing device and for one that the rule does not cover */
   device(name: string): ScopedDevice {
     const device = this.#covered(name);
-    if (device === undefined) throw new FleetError(`There is no device named ${name}`, { code: "E_NOT_FOUND" });
+    if (device === undefined) {
+      const message = `There is no device named ${name}, or your access rule does not cover it`;
+      throw new FleetError(message, { code: "E_NOT_FOUND" });
+    }
     const { fleet } = this.#live;
     const readRow = async () => (await readRows(fleet, [device]))[0] ?? device;
     const get = async (kind: string, wanted: string) => {

@@ -70,6 +70,8 @@ interface ActionRequest {
   readonly run: RunCommand;
   /** Absent on a dashboard that cannot apply manifests. */
   readonly manifests?: Manifests | undefined;
+  /** Set for a person who has no `fleetctl`. */
+  readonly hidesCommand?: true;
 }
 
 /** Renders the next step of an action. The command takes effect only if a `posted` form confirms its preview. */
@@ -150,7 +152,7 @@ async function questionPage(request: ActionRequest, form: URLSearchParams, notic
     notice,
     output(text),
     yesNeed && banner(yesText(yesNeed)),
-    h`<p>${copyable(shellText(command.argv))}</p>`,
+    shownCommand(request, command),
     submitForm(request, h`<input type="hidden" name="confirmed" value="${id}">`, {
       text: `Yes, ${label.toLowerCase()}`,
       style: isDangerous ? "primary danger" : "primary",
@@ -196,7 +198,7 @@ async function confirm({ run, store }: ActionRequest, preview: Preview): Promise
 async function resultPage(request: ActionRequest, { isConfirmed, outcome, proposal }: Preview): Promise<Page> {
   const { command, form, stamps, title } = proposal;
   if (!isConfirmed) return await previewPage(request, form);
-  const shown = h`<p>${copyable(shellText(command.argv))}</p>`;
+  const shown = shownCommand(request, command);
   switch (outcome?.kind) {
     case undefined: {
       const wait = `${request.action.slowness ?? ""} This page will show the result. Leaving it stops nothing.`;
@@ -318,6 +320,10 @@ function restartedContainer(action: Action, form: URLSearchParams): string | und
 
 function dialog(status: NonNullable<Page["status"]>, title: string, lead: string, ...content: MarkupContent[]): Page {
   return { title, status, isStatic: true, body: h`<div class="panel dialog">${heading(title, lead)}${content}</div>` };
+}
+
+function shownCommand({ hidesCommand }: ActionRequest, { argv }: Proposal["command"]): MarkupContent {
+  return !hidesCommand && h`<p>${copyable(shellText(argv))}</p>`;
 }
 
 function output(text: string): MarkupContent {

@@ -51,7 +51,7 @@ interface LoggingDevice {
 
 export async function logsPage(
   device: LoggingDevice,
-  { canAct, url }: { readonly canAct: boolean; readonly url: URL },
+  { canAct, hidesCommand, url }: { readonly canAct: boolean; readonly hidesCommand?: true; readonly url: URL },
   run: RunCommand,
 ): Promise<Page> {
   const { hostName, name } = device;
@@ -96,7 +96,7 @@ export async function logsPage(
       <form class="filter">${inputs}<button class="button primary">Read again</button></form>
       ${noteBanners(inFormTerms(notes, [...fields, { name: "previous", label: "Previous" }]))}
       ${(ok || output !== "") && logLines(output)}
-      <p>${copyable(shellText(command.argv))}</p>
+      ${!hidesCommand && h`<p>${copyable(shellText(command.argv))}</p>`}
     </div>`;
   return { title, body, isStatic: true, status: ok ? 200 : 422 };
 }

@@ -175,9 +175,9 @@ export function noteBanners(notes: string): MarkupContent {
   );
 }
 
-/** Renders the buttons that lead to a device's logs and usage. */
-export function supportButtons(device: string): MarkupContent {
-  return h`<a class="button" href="${logsPath(device)}">Logs</a>
+/** Renders the buttons that lead to a device's logs and usage. Without a container, the log is the agent's. */
+export function supportButtons(device: string, container?: string): MarkupContent {
+  return h`<a class="button" href="${logsPath(device, { container })}">Logs</a>
     <a class="button" href="${usagePath(device)}">CPU and memory</a>`;
 }
 

@@ -6,7 +6,7 @@
 import { type CellValue, type Column, section, toned } from "../../fleet/display/blocks.ts";
 import { ageOf, joined } from "../../fleet/display/format.ts";
 import { SITE_LABEL } from "../../fleet/rollout/target.ts";
-import type { DeviceSummary } from "../access/device_summary.ts";
+import { type DeviceSummary, isFailing } from "../access/device_summary.ts";
 import { type ScopedFleet, SEARCH_MAX_CHARS } from "../access/scoped_fleet.ts";
 import { queryOf } from "../model/query.ts";
 import { cell, containersPanel, description, paginate, supportButtons, table } from "../parts/blocks.ts";
@@ -18,6 +18,7 @@ const ROWS_MAX = 50;
 
 const HEALTH_TONES = { up: "good", down: "bad", silent: "bad", excused: "faint", retired: "faint" } as const;
 const HEALTH_TEXTS = { up: "Up", down: "Down", silent: "Offline", excused: "Off as expected", retired: "Retired" };
+const HEALTH_LEGEND = "Down: the device is online, but an application does not run. Offline: no heartbeats arrive.";
 
 function healthCell({ health, liveness }: DeviceSummary): CellValue {
   const isInstalling = health === "excused" && liveness === "Online";
@@ -31,11 +32,23 @@ function containersCell({ containers, liveness }: DeviceSummary): CellValue {
   return toned(`${well.length}/${containers.length}`, well.length === containers.length ? "good" : "bad");
 }
 
+function labelsText({ labels }: DeviceSummary): string | undefined {
+  return joined(Object.entries(labels).map((pair) => pair.join("=")));
+}
+
 function columns(nowMs: number): Column<DeviceSummary>[] {
   return [
     { title: "NAME", cell: ({ name }) => name },
     { title: "HOST", isAlias: true, isSparse: true, cell: ({ machine }) => machine.hostName },
     { title: "SITE", isAlias: true, isSparse: true, cell: ({ labels }) => labels[SITE_LABEL] },
+    // Without a site, only the other labels tell where a device is.
+    {
+      title: "LABELS",
+      isAlias: true,
+      isSparse: true,
+      cuttable: true,
+      cell: (one) => one.labels[SITE_LABEL] ? undefined : labelsText(one),
+    },
     { title: "HEALTH", cell: healthCell },
     { title: "SEEN", cell: ({ lastSeenAt }) => lastSeenAt && ageOf(lastSeenAt, nowMs) },
     { title: "CONTAINERS", cell: containersCell },
@@ -49,7 +62,7 @@ function columns(nowMs: number): Column<DeviceSummary>[] {
 
 export async function scopedDevicesPage(fleet: ScopedFleet, url: URL): Promise<Page> {
   const [search, problems] = [queryOf(url, "q"), queryOf(url, "problems")];
-  const hasProblems = problems === undefined ? undefined : problems === "some";
+  const hasProblems = problems === "some" ? true : problems === "none" ? false : undefined;
   const names = (await fleet.find({ search, hasProblems }, "site")).toArray();
   const { pager, rows } = paginate({ url }, names, "", ROWS_MAX);
   const summaries = await fleet.summaries(rows);
@@ -65,7 +78,7 @@ export async function scopedDevicesPage(fleet: ScopedFleet, url: URL): Promise<P
         <select name="problems">${options([["some", "with problems"], ["none", "without"]], problems)}</select></label>
       <button class="button primary">Filter</button>
     </form>
-    <div class="panel" id="devices">${list ?? remark(none)}${pager}</div>`;
+    <div class="panel" id="devices">${remark(list ? HEALTH_LEGEND : none)}${list}${pager}</div>`;
   return { title: "Devices", body };
 }
 
@@ -83,10 +96,12 @@ export async function scopedDevicePage(fleet: ScopedFleet, name: string): Promis
     h`<p><span class="bad">${message}</span> ${since && h`<span class="faint">since ${time(since, nowMs)}</span>`}</p>`
   );
   const details = section("Details", {
-    fields: [["Labels", joined(Object.entries(labels).map((pair) => pair.join("=")))], ["Agent", agentVersion]],
+    fields: [["Labels", labelsText(summary)], ["Agent", agentVersion]],
   });
+  const failing = summary.containers.find(({ state }) => isFailing(state));
+  const buttons = supportButtons(name, failing && `${failing.deployment}/${failing.name}`);
   const body = [
-    heading(name, lead, fleet.canSupport && h`<p class="controls">${supportButtons(name)}</p>`),
+    heading(name, lead, fleet.canSupport && h`<p class="controls">${buttons}</p>`),
     items.length > 0 && panel("Problems", items),
     containersPanel([containers], name, fleet.canSupport),
     description([...sections, details]),

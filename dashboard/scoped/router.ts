@@ -59,10 +59,19 @@ export function scopedRouter(fleetName: string): Hono<Scoped> {
       const device = fleet.device(name);
       const { run } = device.support();
       const { containers, machine } = await device.summary();
-      return await logsPage({ name, hostName: machine.hostName, containers }, { url, canAct: false }, run);
+      const viewer = { url, canAct: false, hidesCommand: true } as const;
+      return await logsPage({ name, hostName: machine.hostName, containers }, viewer, run);
     }),
   );
-  app.get("/devices/:name/usage", handler(({ fleet, name }) => usagePage(name, fleet.device(name).support().run)));
+  app.get(
+    "/devices/:name/usage",
+    handler(async ({ fleet, name }) => {
+      const device = fleet.device(name);
+      const { run } = device.support();
+      const { machine } = await device.summary();
+      return await usagePage({ name, hostName: machine.hostName }, run, { hidesCommand: true });
+    }),
+  );
   app.on(
     ["GET", "POST"],
     `${actionPath(RESTART)}/:name`,
@@ -70,7 +79,7 @@ export function scopedRouter(fleetName: string): Hono<Scoped> {
       const { store, support } = fleet.device(name);
       const from = { url, store, nowMs: fleet.nowMs(), person: fleet.holder };
       const target = { kind: "Device", name } as const;
-      return actionPage({ ...from, action: RESTART, target, previews, run: support().run }, posted);
+      return actionPage({ ...from, action: RESTART, target, previews, run: support().run, hidesCommand: true }, posted);
     }),
   );
   app.notFound(handler(async () => messagePage(404, "Not found", "There is no such page.")));

@@ -7,7 +7,7 @@ import { API_PREFIX, streamName } from "../../../contracts/subjects.ts";
 import type { DeviceSummary } from "../../../dashboard/access/device_summary.ts";
 import { API_ROOT, ROUTES } from "../../../dashboard/api/routes.ts";
 import { FleetRouter, OPEN_PATHS } from "../../../dashboard/fleet_router.ts";
-import { REQUESTS_BURST, RULE_OPEN_REQUESTS_MAX } from "../../../dashboard/model/rate_limit.ts";
+import { REQUESTS_BURST } from "../../../dashboard/model/rate_limit.ts";
 import { scopedRouter } from "../../../dashboard/scoped/router.ts";
 import { newApiToken } from "../../../fleet/access_rules/api_tokens.ts";
 import { alarmKey } from "../../../fleet/ports/alarms.ts";
@@ -59,7 +59,7 @@ Deno.test("every route and page of a team's dashboard", async (t) => {
           const exists = holder === "program" || SCOPED_PAGES.has(route);
           const isForbidden = route.endsWith("/status") || (role === "reader" && asksDevice(route));
           assertEquals(status, !exists ? 404 : isForbidden ? 403 : 200, `${route}: ${text}`);
-          assertHides(text, route, "south", VARIABLE, "/deployments", "urgent");
+          assertHides(text, route, "south", VARIABLE, "/deployments", "urgent", "fleetctl");
         }
         if (role === "reader") assertEquals(devices.asked.splice(0), []);
         devices.asked.length = 0;
@@ -240,16 +240,27 @@ Deno.test("every route and page of a team's dashboard", async (t) => {
     assertEquals((await ask(DEVICES, program)).json.code, "E_RULE_REVOKED");
   });
 
-  await t.step("limits each rule's open requests to devices", async () => {
-    const [program, other] = [await allow("program"), await allow("program")];
+  await t.step("limits each rule's open requests, and lets no device take them all", async () => {
+    const [program, other] = [await allow("program", { allDevices: true }), await allow("program")];
     const { promise, resolve } = Promise.withResolvers<void>();
     Object.assign(devices, { asked: [], mayAnswer: promise });
-    const measure = async (headers: Headers) => (await ask(`${DEVICES}/${OWN}/usage`, headers)).status;
-    const open = [measure(other), ...Array.from({ length: RULE_OPEN_REQUESTS_MAX }, () => measure(program))];
-    await waitUntil("the requests", () => devices.asked.length === open.length);
-    assertEquals(await measure(program), 429);
+    const measure = (device: string, headers = program) => ask(`${DEVICES}/${device}/usage`, headers);
+    const open = [measure(OWN, other)];
+    for (
+      const [asked, refused, full] of [[OWN, OWN, "2 requests to this device"], [
+        FOREIGN,
+        "till-2",
+        "4 requests to devices",
+      ]] as const
+    ) {
+      open.push(measure(asked), measure(asked));
+      await waitUntil("the requests", () => devices.asked.length === open.length);
+      const { json, status } = await measure(refused);
+      assertEquals(status, 429);
+      assertStringIncludes(json.message, `${full} open already; wait`);
+    }
     resolve();
-    assertEquals(new Set([...await Promise.all(open), await measure(program)]), new Set([200]));
+    for (const { status } of [...await Promise.all(open), await measure(OWN)]) assertEquals(status, 200);
   });
 
   await t.step("limits each rule's rate, and does not count wrong tokens against it", async () => {

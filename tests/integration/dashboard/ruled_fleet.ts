@@ -154,7 +154,7 @@ export async function startRuledFleet() {
       const { text } = await ask("/api/v1/devices", stranger);
       return !text.includes("no contact") && !text.includes("still reading");
     });
-    return { url, port, ask, [Symbol.asyncDispose]: () => (stop.abort(), serving) };
+    return { url, port, ask, lines, [Symbol.asyncDispose]: () => (stop.abort(), serving) };
   }
 
   const owned = stack.move();
