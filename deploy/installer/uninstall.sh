@@ -69,10 +69,10 @@ delete_user() {
   done
 }
 
-# Runs Podman as the agent's user. Rootless Podman cannot work under the restrictions of as_agent.
-user_podman() {
+# Runs a command as the agent's user. Rootless Podman cannot work under the restrictions of as_agent.
+as_podman_user() {
   systemd-run --quiet --pipe --wait --collect --uid="$ACCOUNT" --property=RuntimeMaxSec="$RESET_SECONDS" \
-    --setenv=XDG_RUNTIME_DIR="/run/user/$(id -u "$ACCOUNT")" -- podman "$@" </dev/null >"$work/output" 2>/dev/null
+    --setenv=XDG_RUNTIME_DIR="/run/user/$(id -u "$ACCOUNT")" -- "$@" </dev/null >"$work/output" 2>/dev/null
 }
 
 # Empties Podman's storage, which storage.conf may have put outside $STATE. The agent's user can choose that path, so
@@ -82,15 +82,23 @@ purge_containers() {
   changed "remove the containers, images and volumes of $ACCOUNT"
   [ "$dry" = no ] || return 0
   purge_storage=''
-  ! user_podman info --format '{{.Store.GraphRoot}}' || purge_storage=$(first_output_line)
-  ! with_progress 'removing containers and volumes' user_podman system reset --force || return 0
+  ! as_podman_user podman info --format '{{.Store.GraphRoot}}' || purge_storage=$(first_output_line)
+  with_progress 'removing containers and volumes' as_podman_user podman system reset --force || :
   case $purge_storage in
     "$STATE"/*) ;;
     '') warn "cannot run Podman as $ACCOUNT: if storage.conf puts its volumes outside $STATE, delete them yourself" ;;
-    # Podman also fails if it has emptied the folder, but may not remove the folder itself.
-    *) [ -z "$(ls -A -- "$root$purge_storage" 2>/dev/null)" ] ||
-      warn "cannot remove the containers and volumes in $purge_storage: check that folder, and delete it yourself" ;;
+    *) purge_storage_folder ;;
   esac
+}
+
+# Podman creates an empty storage whenever it runs, as it does while the user's services stop. A new installation may
+# give the user another id, and could not use that folder.
+purge_storage_folder() {
+  with_progress "stopping $ACCOUNT's services" systemctl stop "user@$(id -u "$ACCOUNT").service" || :
+  as_podman_user rm -rf -- "$root$purge_storage" || :
+  # The user may not be allowed to remove the folder itself.
+  [ -z "$(ls -A -- "$root$purge_storage" 2>/dev/null)" ] ||
+    warn "cannot remove the containers and volumes in $purge_storage: check that folder, and delete it yourself"
 }
 
 purge_data() {

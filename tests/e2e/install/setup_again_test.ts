@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertFalse, assertMatch, assertStringIncludes } from "@std/assert";
+import { existsSync } from "node:fs";
 import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 import { actions, AGENT_LINK, installed, JOURNAL, LIBRARY, link, UPDATER_LINK } from "./installed_device.ts";
 
@@ -227,10 +228,10 @@ Deno.test("install.sh --uninstall keeps configuration and data, --purge does not
 Deno.test("install.sh --uninstall --purge has the agent's Podman empty its storage, and names what stays", async () => {
   const cases: [storage: string, failing: string[], warning: RegExp][] = [
     ["/data/full", [], /^$/],
-    ["/data/full", ["system"], /cannot remove the containers and volumes in \/data\/full:/],
-    ["/data/emptied", ["system"], /^$/],
-    ["/var/lib/harmony-fleet/home/storage", ["system"], /^$/],
-    ["/data/full", ["info", "system"], /cannot run Podman as fleet-agent: if storage.conf/],
+    ["/data/full", ["podman-system", "run-rm"], /cannot remove the containers and volumes in \/data\/full:/],
+    ["/data/emptied", ["podman-system", "run-rm"], /^$/],
+    ["/var/lib/harmony-fleet/home/storage", ["podman-system"], /^$/],
+    ["/data/full", ["podman-info", "podman-system"], /cannot run Podman as fleet-agent: if storage.conf/],
   ];
   for (const [storage, failing, warning] of cases) {
     await InstallSandbox.use(async (world) => {
@@ -242,7 +243,7 @@ Deno.test("install.sh --uninstall --purge has the agent's Podman empty its stora
       }
       await Deno.mkdir(world.device("/data/emptied"));
       await world.tell("podman-storage", `${storage}\n`);
-      for (const command of failing) await world.tell(`fail-podman-${command}`, "");
+      for (const command of failing) await world.tell(`fail-${command}`, "");
       const resetAt = async () =>
         (await world.orders()).findIndex((order) => /--uid=fleet-agent .* podman system reset --force$/.test(order));
 
@@ -253,8 +254,8 @@ Deno.test("install.sh --uninstall --purge has the agent's Podman empty its stora
       assertEquals(code, 0);
       assertMatch(err, warning);
       assert(await resetAt() >= 0 && await resetAt() < (await world.orders()).indexOf("userdel fleet-agent"));
-      // The stand-in for Podman deletes nothing, and root must not do it instead.
-      assertEquals(await Deno.readTextFile(world.device("/data/full/volumes/db")), "rows");
+      // What the agent's user cannot delete, root must not delete instead.
+      assertEquals(existsSync(world.device("/data/full")), failing.length > 0);
     });
   }
 });

@@ -10,8 +10,7 @@ import { binaryPath } from "../../../contracts/core/managed_paths.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { AGENT } from "../lab_fleet.ts";
-import { CONTAINER_STORAGE } from "../lab_image.ts";
-import { APP_IMAGE, askPodman, importAppImage } from "../lab_podman.ts";
+import { APP_IMAGE, askPodman, importAppImage, PODMAN_STORAGE } from "../lab_podman.ts";
 import { assertEnd, assertSound, publishedStatus, type Scenario } from "../scenario.ts";
 import { FAST_APT, withApt } from "../system_upgrade_lab.ts";
 
@@ -70,10 +69,9 @@ const imageWithPodman: Scenario = {
 
     // The lab's storage.conf keeps the volumes outside the agent's own folder, as on a device with a data disk.
     await askPodman(device, "POST /libpod/volumes/create", { Name: "sales" });
-    const volumes = () => device.sh(`find ${CONTAINER_STORAGE} -path '*/volumes/sales'`);
-    assertStringIncludes(await volumes(), "sales");
+    assertEquals(await device.sh(`ls ${PODMAN_STORAGE}/volumes`), "sales");
     await install("--uninstall --purge");
-    assertEquals(await volumes(), "");
+    assertEquals(await device.sh(`ls -d ${PODMAN_STORAGE} 2>/dev/null || :`), "");
     await install(lab.configuration);
   },
 };
