@@ -11,7 +11,7 @@ import { RESOURCE_KINDS } from "../contracts/resources/resource.ts";
 import { KINDS } from "../fleet/kinds/registry.ts";
 import { printable } from "../lib/printable.ts";
 import { collect, parseTimeout } from "./arguments.ts";
-import { addAccess } from "./commands/access.ts";
+import { addAccess } from "./commands/access/access.ts";
 import { addApply } from "./commands/resources/apply.ts";
 import { addArtifact } from "./commands/rollouts/artifact.ts";
 import { addCompletion } from "./commands/program/completion.ts";
