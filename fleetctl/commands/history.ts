@@ -25,8 +25,8 @@ const TABLE_LIMIT_DEFAULT = 100;
 /** How many different details a row of the table shows. */
 const DETAILS_MAX = 2;
 /** The longest cells of the table. In a pipe nothing wraps, so one long cell would widen every row. */
-const TARGET_MAX_CHARS = 50;
-const DETAIL_MAX_CHARS = 80;
+const TARGET_CELL_MAX_CHARS = 50;
+const DETAIL_CELL_MAX_CHARS = 80;
 
 const HELP = `
 Lists changes of devices, releases, deployments, tasks, schedules, join tokens, secrets and access rules,
@@ -78,7 +78,7 @@ export function addHistory(root: Command, runner: CommandRunner): void {
 
 function detailText({ targets }: TimelineEntry): string | undefined {
   const details = [...new Set(targets.flatMap(({ detail }) => detail ?? []))];
-  return bounded(partialList(details.slice(0, DETAILS_MAX), details.length), DETAIL_MAX_CHARS) || undefined;
+  return bounded(partialList(details.slice(0, DETAILS_MAX), details.length), DETAIL_CELL_MAX_CHARS) || undefined;
 }
 
 function targetText({ kind, targets }: TimelineEntry): string {
@@ -90,7 +90,7 @@ const COLUMNS: readonly Column<TimelineEntry>[] = [
   { title: "AT", cell: ({ at }) => at.replace(/\.\d+Z$/, "Z") },
   { title: "BY", cuttable: true, cell: ({ author }) => author && authorText(author) },
   { title: "ACTION", cell: ({ action, outcome }) => withDetail(action, outcome?.toLowerCase()) },
-  { title: "TARGET", cuttable: true, cell: (entry) => bounded(targetText(entry), TARGET_MAX_CHARS) },
+  { title: "TARGET", cuttable: true, cell: (entry) => bounded(targetText(entry), TARGET_CELL_MAX_CHARS) },
   { title: "DETAIL", cuttable: true, cell: detailText },
   { title: "COMMAND", cuttable: true, optional: 1, cell: ({ author }) => author?.command },
 ];
