@@ -85,12 +85,15 @@ const badReleases: Scenario = {
   },
 };
 
-/** Upgrades after which the updater's code is compiled and its buffers have their size: it grows by 3 MiB in them. */
-const WARM_UP = 10;
+/**
+ * The number of upgrades before the measurement. In them, the updater compiles its code and sizes its buffers, and grows by
+ * 3 MiB. V8 also makes a template of an object literal in the eleventh, which keeps one download's list of CAs: 250 KiB, once.
+ */
+const WARM_UP = 15;
 const REPEATED = 20;
 /*
- * What one upgrade may add to an updater that has collected its garbage, in KiB. Measured over 34 upgrades: 15 of heap and 39
- * of memory between the 10th and the 30th, less with each. An artifact that is kept is 290 and more.
+ * What one upgrade may add to an updater that has collected its garbage, in KiB. The heap grows by 11 at first, mostly with
+ * compiled code, and by 8 after forty upgrades. An artifact that is kept adds 290 or more.
  */
 const HEAP_GROWTH_MAX_KIB = 32;
 const MEMORY_GROWTH_MAX_KIB = 128;
