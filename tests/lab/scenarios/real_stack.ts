@@ -25,6 +25,8 @@ const PACKAGE = { name: "lab-app", version: "1.0" } as const;
 const FIRST_GENERATION = "1";
 const TODAY = { version: "1.1.0", form: "script" } as const;
 const SETUP = { setupOptions: "--podman --allow-exec" } as const;
+/** How long after its servers' start the agent excuses a client's exits, and so rolls nothing back. */
+const EXCUSED_MS = 60_000;
 const SERVICES: readonly Service[] = ["api", "broker", "db", "web"];
 
 interface Versions {
@@ -57,6 +59,8 @@ function stepsOf(lab: LabFleet, stack: RealStack, fleetctl: Fleetctl, client: St
     ends: "Held" as const,
     run: () => stack.apply(fleetctl, { api: "broken", db }),
   });
+  const brokenApi = brokenRelease("1", { api: "2", db: "1" });
+  const breakSettledApi = () => untilExitsCount(lab.device).then(brokenApi.run);
   const undo = async () => {
     await fleetctl("deployment", "undo", STACK_NAME, "--to", FIRST_GENERATION, "--yes");
     await untilInstalled(lab, fleetctl);
@@ -72,8 +76,7 @@ function stepsOf(lab: LabFleet, stack: RealStack, fleetctl: Fleetctl, client: St
   const start: Step[] = [{ name: "agent_upgrade", restarts: [], versions: first, run: () => upgradeAgent(lab) }];
   const changes: Step[] = [
     { name: "api_release", restarts: ["api"], ...release({ api: "2", db: "1" }) },
-    // This step must precede the database's releases. Each of those excuses the API's exits for a minute.
-    { name: "failed_api_release", restarts: ["api"], ...brokenRelease("1", { api: "2", db: "1" }) },
+    { name: "failed_api_release", restarts: ["api"], ...brokenApi, run: breakSettledApi },
     { name: "database_release", restarts: both, ...release({ api: "2", db: "2" }) },
     { name: "release_of_both", restarts: both, ...release({ api: "3", db: "3" }) },
     { name: "failed_release_of_both", restarts: both, ...brokenRelease("4", { api: "3", db: "3" }) },
@@ -132,6 +135,13 @@ async function untilInstalled({ fleet }: LabFleet, fleetctl: Fleetctl): Promise<
     return report.phase === "ready";
   };
   await waitUntil(`generation ${generation} to be ready`, isInstalled, 300_000, 1_000);
+}
+
+/** Waits until the API's exits count as crashes. Otherwise its outage would depend on the speed of the earlier steps. */
+async function untilExitsCount(device: Device): Promise<void> {
+  const { broker, db } = await inspectStack(device);
+  const startedMs = Math.max(...[broker, db].map(({ State }) => Date.parse(State.StartedAt)));
+  await waitUntil("the API's servers to settle", () => Date.now() >= startedMs + EXCUSED_MS, 2 * EXCUSED_MS);
 }
 
 async function upgradeAgent(lab: LabFleet): Promise<void> {
