@@ -33,6 +33,7 @@ spec:
           readinessProbe:
             httpGet: { path: /healthz, port: http }
             timeoutSeconds: 5
+          # Enough for 10,000 devices. Allow 2Gi for 100,000: docs/development/benchmarks.md#fleets.
           resources:
             requests: { cpu: 50m, memory: 128Mi }
             limits: { cpu: "2", memory: 1Gi }
