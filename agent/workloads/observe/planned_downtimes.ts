@@ -20,7 +20,7 @@ import type { PassPlan } from "../plan/plan_pass.ts";
 import { slotKey } from "../plan/plan_slots.ts";
 
 /** How long a server may take from its start until it serves its clients, in ms. */
-const SERVER_START_MS = 60_000;
+export const SERVER_START_MS = 60_000;
 /** The interval between listings during that time, in ms. It is short enough to notice a client's crash loop. */
 const DOWNTIME_LOOK_MS = 5_000;
 

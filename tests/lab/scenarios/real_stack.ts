@@ -4,6 +4,7 @@
  * @module
  */
 import { assert, assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
+import { SERVER_START_MS } from "../../../agent/workloads/observe/planned_downtimes.ts";
 import { reportedDeployments } from "../../../testing/agent/reported_deployments.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { PREVIOUS_RELEASE } from "../../compatibility/kept_releases.ts";
@@ -25,8 +26,6 @@ const PACKAGE = { name: "lab-app", version: "1.0" } as const;
 const FIRST_GENERATION = "1";
 const TODAY = { version: "1.1.0", form: "script" } as const;
 const SETUP = { setupOptions: "--podman --allow-exec" } as const;
-/** How long after its servers' start the agent excuses a client's exits, and so rolls nothing back. */
-const EXCUSED_MS = 60_000;
 const SERVICES: readonly Service[] = ["api", "broker", "db", "web"];
 
 interface Versions {
@@ -141,7 +140,7 @@ async function untilInstalled({ fleet }: LabFleet, fleetctl: Fleetctl): Promise<
 async function untilExitsCount(device: Device): Promise<void> {
   const { broker, db } = await inspectStack(device);
   const startedMs = Math.max(...[broker, db].map(({ State }) => Date.parse(State.StartedAt)));
-  await waitUntil("the API's servers to settle", () => Date.now() >= startedMs + EXCUSED_MS, 2 * EXCUSED_MS);
+  await waitUntil("the API's servers to settle", () => Date.now() >= startedMs + SERVER_START_MS, 2 * SERVER_START_MS);
 }
 
 async function upgradeAgent(lab: LabFleet): Promise<void> {
