@@ -69,9 +69,7 @@ export function emulatorOf(arch: Architecture): string {
 export function kernelOptions(arch: Architecture): string {
   // Nothing on the machine looks for its devices, and not every kernel has the bus of the network built in.
   return `console=${BOARDS[arch].console} net.ifnames=0 mitigations=off panic=-1 quiet ` +
-    "systemd.show_status=no modules_load=virtio_pci " +
-    // On a busy host, a Pi's udev takes longer than the usual 90 s to find the boot partition, which means emergency mode.
-    "systemd.default_device_timeout_sec=1800";
+    "systemd.show_status=no modules_load=virtio_pci";
 }
 
 function bootWords({ arch, firmware, kernel, initrd, commandLine = "root=/dev/nvme0n1 rw" }: VmParts): string[] {

@@ -48,6 +48,9 @@ const FILES: Readonly<Record<string, string>> = {
   "etc/fstab": "/dev/nvme0n1 / ext4 rw 0 1\n",
   "etc/hostname": "device\n",
   "etc/modules-load.d/vm.conf": "virtio_net\n",
+  // On a busy host, udev takes longer than the usual 90 s to find a boot partition, which means emergency mode.
+  // The kernel option for this timeout is newer than Debian 12's systemd.
+  "etc/systemd/system.conf.d/vm.conf": "[Manager]\nDefaultDeviceTimeoutSec=1800\n",
   "etc/systemd/system/vm-network.service": early(
     "Network of the machine that runs this one",
     `After=systemd-modules-load.service
