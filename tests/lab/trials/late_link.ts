@@ -7,11 +7,10 @@ import { dirname } from "node:path";
 import { DEVICE_ID } from "../lab_fleet.ts";
 import { GATEWAY } from "../lab_network.ts";
 import { shortTrial, UPGRADE_GUARD } from "./guard.ts";
-import { type PatchedShop, TOOL } from "./patched_shop.ts";
+import { type PatchedShop, PROMPT_BOOT_SECONDS, TOOL } from "./patched_shop.ts";
 
-/** Long enough for the last boot, which must be prompt on a busy machine too. The long trial has six times as much. */
-const TRIAL_SECONDS = 45;
-const LINK_SECONDS = TRIAL_SECONDS + 10;
+/** Too late for the usual trial, and early enough for the long one, which has six times as much. */
+const LINK_SECONDS = PROMPT_BOOT_SECONDS + 10;
 const MODEM = "lab-modem.service";
 
 /** Like a modem that takes long to register, this keeps the fleet out of reach after each boot. */
@@ -33,7 +32,7 @@ export async function lateLink(fleet: PatchedShop): Promise<void> {
   const untilDescribed = (pattern: RegExp) => fleet.untilShown(["describe", "device", DEVICE_ID], pattern);
   const [dropIn, unit] = [`/etc/${UPGRADE_GUARD.dropIn}`, `/etc/systemd/system/${MODEM}`];
   await device.sh(`mkdir -p ${dirname(dropIn)}`);
-  await device.write(dropIn, shortTrial(TRIAL_SECONDS));
+  await device.write(dropIn, shortTrial(PROMPT_BOOT_SECONDS));
   await device.write(unit, MODEM_UNIT);
   await device.sh(`systemctl enable ${MODEM}; sync -f /etc`);
 
@@ -48,5 +47,5 @@ export async function lateLink(fleet: PatchedShop): Promise<void> {
 
   await device.sh(`systemctl disable ${MODEM}; rm ${unit} ${dropIn}; sync -f /etc`);
   await device.shutDown("reboot");
-  await untilDescribed(/Upgrade trial: on /);
+  await fleet.untilTrialIsUsual(DEVICE_ID);
 }

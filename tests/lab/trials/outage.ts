@@ -6,8 +6,10 @@
 import { assertEquals, assertMatch } from "@std/assert";
 import { dirname } from "node:path";
 import type { Device } from "../device.ts";
+import { DEVICE_ID } from "../lab_fleet.ts";
+import { SECOND_ID } from "../second_device.ts";
 import { shortTrial, UPGRADE_GUARD } from "./guard.ts";
-import { GOOD_PATCHES, type PatchedShop, SHORT_TRIAL_SECONDS } from "./patched_shop.ts";
+import { GOOD_PATCHES, type PatchedShop, PROMPT_BOOT_SECONDS } from "./patched_shop.ts";
 
 const UNDECIDED = /PackagesUndecided: .*the agent did not become ready/;
 
@@ -16,7 +18,7 @@ async function startTaskIntoOutage(fleet: PatchedShop, device: Device): Promise<
   const { server } = fleet.lab.fleet;
   const dropIn = `/etc/${UPGRADE_GUARD.dropIn}`;
   await device.sh(`mkdir -p ${dirname(dropIn)}`);
-  await device.write(dropIn, shortTrial(SHORT_TRIAL_SECONDS));
+  await device.write(dropIn, shortTrial(PROMPT_BOOT_SECONDS));
   await fleet.startTask();
   await UPGRADE_GUARD.until(device, "system-armed", "system-trial");
   await server.pause();
@@ -45,4 +47,5 @@ export async function outage(fleet: PatchedShop): Promise<void> {
   await fleet.assertScheduleGoesOn();
 
   await fleet.assertReachesBoth(GOOD_PATCHES);
+  for (const deviceId of [DEVICE_ID, SECOND_ID]) await fleet.untilTrialIsUsual(deviceId);
 }

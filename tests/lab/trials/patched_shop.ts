@@ -23,7 +23,12 @@ export const TOOL_FILES: readonly string[] = ["/boot/lab-tool", "/etc/lab-tool.c
 /** The good packages of every round of patches. */
 export const GOOD_PATCHES: readonly string[] = [...CORE_PACKAGES, TOOL];
 /** The length of a trial that is meant to fail. */
-export const SHORT_TRIAL_SECONDS = 15;
+const SHORT_TRIAL_SECONDS = 15;
+/**
+ * The length of a trial that the old system is meant to fail too. The device then has the long trial until a boot is
+ * ready within this time, which must be possible on a busy machine.
+ */
+export const PROMPT_BOOT_SECONDS = 45;
 
 const SCHEDULE = "weekly";
 export const SETTINGS = "harmony-fleet-settings";
@@ -180,6 +185,11 @@ export class PatchedShop {
     await waitUntil(patterns.join(" and "), isShown, 90_000, 2_000).catch((cause) => {
       throw new Error(`fleetctl ${command.join(" ")} printed:\n${output}`, { cause });
     });
+  }
+
+  /** Waits until a device that had the long trial has the usual one again, which the later parts expect. */
+  untilTrialIsUsual(deviceId: string): Promise<void> {
+    return this.untilShown(["describe", "device", deviceId], /Upgrade trial: on /);
   }
 
   #baseline(device: Device): Baseline {
