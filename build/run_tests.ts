@@ -11,6 +11,7 @@ import { pathToFileURL } from "node:url";
 import { LAB_VARIABLE } from "../tests/lab/lab_machine.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { omissionLines, runsByDefault } from "./default_tests.ts";
+import { isHung } from "./hung_shard.ts";
 import { sourcePaths } from "./source_tree.ts";
 import {
   addResults,
@@ -36,8 +37,7 @@ Without a choice of suites, it leaves out the tests that take longest or need la
   --list      name the suites and run none
 `;
 
-/** A shard that hangs is stopped and has failed: a run must end by itself. */
-const SHARD_TIMEOUT_MS = 20 * 60_000;
+/** How long a shard that hangs may take to stop. */
 const KILL_AFTER_MS = 10_000;
 /** Most shards at a time, which bounds memory. */
 const JOBS_MAX = 12;
@@ -136,6 +136,18 @@ async function emptyAuthorities(parent: string): Promise<Record<string, string>>
   return { SSL_CERT_DIR: folder, SSL_CERT_FILE: await Deno.makeTempFile({ dir: folder }) };
 }
 
+/** Waits for a shard's end, and stops it if it hangs: a run must end by itself. Returns whether it was stopped. */
+async function stopIfHung(child: Deno.ChildProcess, logPath: string): Promise<boolean> {
+  const ended = new AbortController();
+  child.status.then(() => ended.abort());
+  if (!await isHung(() => Deno.readTextFile(logPath), ended.signal)) return false;
+  child.kill("SIGTERM");
+  const timer = setTimeout(() => child.kill("SIGKILL"), KILL_AFTER_MS);
+  await child.status;
+  clearTimeout(timer);
+  return true;
+}
+
 async function runShard(shard: Shard, { denoArgs, jobs }: Selection, reportDir: string): Promise<TestResults> {
   const logPath = await Deno.makeTempFile({ dir: reportDir });
   const reportPath = `${logPath}.xml`;
@@ -154,20 +166,12 @@ async function runShard(shard: Shard, { denoArgs, jobs }: Selection, reportDir: 
     env: { ...GO_SETTINGS, ...OWN_AUTHORITIES_REGEXP.test(shard.folder) ? await emptyAuthorities(reportDir) : {} },
     stdin: "null",
   }).spawn();
-  let timedOut = false;
-  const timers = [
-    setTimeout(() => {
-      timedOut = true;
-      child.kill("SIGTERM");
-    }, SHARD_TIMEOUT_MS),
-    setTimeout(() => child.kill("SIGKILL"), SHARD_TIMEOUT_MS + KILL_AFTER_MS),
-  ];
+  const wasStopped = await stopIfHung(child, logPath);
   const status = await child.status;
-  timers.forEach(clearTimeout);
   const results = readReport(await Deno.readTextFile(reportPath).catch(() => "")) ?? NO_TESTS;
   if (status.success) return results;
   write(
-    `\n${shard.name} ${timedOut ? "hung and was stopped" : "failed"}:\n${
+    `\n${shard.name} ${wasStopped ? "hung and was stopped" : "failed"}:\n${
       failuresIn(await Deno.readTextFile(logPath))
     }\n`,
   );
