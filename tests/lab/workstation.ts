@@ -52,7 +52,7 @@ export class Workstation {
       async type(keys, expected = /^/) {
         await program.requireRunning();
         await Deno.writeTextFile(`${path}.keys`, keys);
-        await program.printed(expected).catch((cause) => Promise.reject(new Error(program.output, { cause })));
+        await program.printed(expected);
       },
       [Symbol.asyncDispose]: () => program[Symbol.asyncDispose](),
     };

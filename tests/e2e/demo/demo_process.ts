@@ -11,6 +11,12 @@ import { numberedTempDir } from "../../../testing/temp_files.ts";
 const MAIN = fileURLToPath(new URL("../../../demo/main.ts", import.meta.url));
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 
+/**
+ * How long a test waits for a line of the demo. The demo exits by itself when one of its own waits runs out, so this
+ * limit only catches a hang, and leaves a busy machine time for the whole story.
+ */
+export const DEMO_WAIT_MS = 15 * 60_000;
+
 /** Runs a command line. */
 export type OtherTerminal = (command: string) => Promise<{ readonly code: number; readonly output: string }>;
 
@@ -26,8 +32,7 @@ export class DemoProcess extends Child {
     return new DemoProcess(await numberedTempDir("demo"), args, env);
   }
 
-  /** Its story is long. */
-  override printed(pattern: RegExp, timeoutMs = 360_000): Promise<RegExpExecArray> {
+  override printed(pattern: RegExp, timeoutMs = DEMO_WAIT_MS): Promise<RegExpExecArray> {
     return super.printed(pattern, timeoutMs);
   }
 

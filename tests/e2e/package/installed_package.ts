@@ -35,18 +35,17 @@ export function unless(reason: string | null, name: string, fn: Test) {
 export const missingNode = (node: string) => missingProgram(node) && `no ${node} here, see ./dev setup --all`;
 
 /** Runs a command until it has printed `text`, then interrupts it. */
-export async function interruptAfter(space: Workspace, cwd: string, command: string[], text: RegExp) {
+export async function interruptAfter(space: Workspace, cwd: string, command: string[], text: RegExp, waitMs = WAIT_MS) {
   const logFile = join(space.folder({ log: "" }), "log");
   const child = startChild({ command: ["env", "-C", cwd, ...command], logFile, env: space.env });
-  const output = () => Deno.readTextFileSync(logFile);
   try {
-    await waitUntil(`the output ${text}`, () => child.hasEnded || text.test(output()), WAIT_MS, 100);
-    assertEquals(child.hasEnded, false, output());
+    await child.printed(text, waitMs);
+    await child.requireRunning();
   } finally {
     child.kill("SIGINT");
     await child.ended;
   }
-  return { code: (await child.ended).code, output: output() };
+  return { code: child.code, output: await child.log() };
 }
 
 async function runExamples(space: Workspace, project: string, runtime: string[], fleet: Fleet): Promise<void> {

@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { MANUAL } from "../../../build/release_folder.ts";
 import { missingProgram } from "../../../testing/find_program.ts";
+import { DEMO_WAIT_MS } from "../demo/demo_process.ts";
 import {
   DENO,
   installByDeno,
@@ -85,7 +86,8 @@ async function checkTarball(t: Deno.TestContext, space: Workspace): Promise<void
   });
 
   await t.step("fleetctl demo upgrades its devices, and cleans up after Ctrl-C", async () => {
-    const { code, output } = await interruptAfter(space, project, [fleetctl, "demo", "--plain"], /^2\. /m);
+    const demo = [fleetctl, "demo", "--plain"];
+    const { code, output } = await interruptAfter(space, project, demo, /^2\. /m, DEMO_WAIT_MS);
     assertStringIncludes(output, "Stopped by SIGINT; everything is cleaned up");
     assertEquals(code, 130);
   });
