@@ -8,11 +8,14 @@ import { type Clock, systemClock } from "../lib/deadline.ts";
 
 /**
  * How long a shard may go without finishing a test or a step. Its total time is no sign of a hang: beside the other
- * shards of a slow machine, it takes over ten times as long as alone.
+ * shards of a slow machine, a shard can take more than ten times as long as alone.
  */
 export const HUNG_AFTER_MS = 20 * 60_000;
 const CHECK_INTERVAL_MS = 10_000;
-/** What `deno test` prints between a title and its result. A leaked server's chatter is no progress. */
+/**
+ * What the default reporter of `deno test` prints between a title and its result. Only results count as progress,
+ * because a leaked server may keep printing.
+ */
 const RESULT_SEPARATOR = " ... ";
 
 /**

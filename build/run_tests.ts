@@ -136,7 +136,12 @@ async function emptyAuthorities(parent: string): Promise<Record<string, string>>
   return { SSL_CERT_DIR: folder, SSL_CERT_FILE: await Deno.makeTempFile({ dir: folder }) };
 }
 
-/** Waits for a shard's end, and stops it if it hangs: a run must end by itself. Returns whether it was stopped. */
+/**
+ * Waits for a shard's end, and stops it if it hangs: a run must end by itself. With `--jobs=1` the log stays empty, so
+ * the time limit applies to the whole shard, which then has the machine to itself.
+ *
+ * @returns whether it was stopped
+ */
 async function stopIfHung(child: Deno.ChildProcess, logPath: string): Promise<boolean> {
   const ended = new AbortController();
   child.status.then(() => ended.abort());

@@ -64,15 +64,16 @@ export class Child implements AsyncDisposable {
     if (this.hasEnded) throw new Error(`${this.#options.command[0]} has exited with ${this.code}: ${await this.log()}`);
   }
 
-  /** Waits until it has printed a match. @throws {Error} with its output if it ends first, or the time is over */
+  /** Waits until it has printed a match. @throws {Error} with its output if it ends first, or if `timeoutMs` passes */
   printed(pattern: RegExp, timeoutMs = 60_000): Promise<RegExpExecArray> {
-    return waitUntil(`${pattern} from ${this.#options.command[0]}`, async () => {
+    const what = `${pattern} from ${this.#options.command[0]}`;
+    return waitUntil(what, async () => {
       const hadEnded = this.hasEnded;
       const found = pattern.exec(await this.log());
-      if (found === null && hadEnded) throw new Error(`it has exited with ${this.code}`);
+      if (found === null && hadEnded) throw new Error(`Cannot wait for ${what}: it has exited with ${this.code}`);
       return found;
-    }, timeoutMs).catch(async (cause) => {
-      throw new Error(`${this.#options.command[0]} has not printed ${pattern}, but:\n${await this.log()}`, { cause });
+    }, timeoutMs).catch(async (cause: Error) => {
+      throw new Error(`${cause.message}. Its output:\n${await this.log()}`, { cause });
     });
   }
 

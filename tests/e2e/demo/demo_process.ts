@@ -12,8 +12,8 @@ const MAIN = fileURLToPath(new URL("../../../demo/main.ts", import.meta.url));
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 
 /**
- * How long a test waits for a line of the demo. The demo exits by itself when one of its own waits runs out, so this
- * limit only catches a hang, and leaves a busy machine time for the whole story.
+ * How long a test waits for a line of the demo: enough for the whole story on a busy machine. The demo limits each
+ * of its own waits, and exits when one runs out, unless it has `--keep`.
  */
 export const DEMO_WAIT_MS = 15 * 60_000;
 
