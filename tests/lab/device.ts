@@ -46,7 +46,10 @@ export abstract class Device implements AsyncDisposable {
   /** Runs a command as root on the device. */
   abstract exec(command: readonly string[], stdin?: string): Promise<DeviceRun>;
 
-  /** Starts an orderly end, and waits for it: `poweroff`, or `reboot`, which {@link boot} completes. */
+  /**
+   * Starts an orderly end, and waits for it: `poweroff`, or `reboot`, which {@link boot} completes. The device may be on
+   * again by the time this returns, if another caller boots it.
+   */
   abstract shutDown(verb: "poweroff" | "reboot"): Promise<void>;
 
   /** Cuts its power: every process ends at once, and what was not synced is lost. */

@@ -291,8 +291,10 @@ export class LabDevice extends Device {
   }
 
   override async shutDown(verb: "poweroff" | "reboot"): Promise<void> {
+    let hasEnded = false;
+    this.#ended.then(() => hasEnded = true);
     await this.exec(["systemctl", "--no-block", verb]);
-    await waitUntil(`the device to ${verb}`, () => this.#keeper === null, POWEROFF_TIMEOUT_MS);
+    await waitUntil(`the device to ${verb}`, () => hasEnded, POWEROFF_TIMEOUT_MS);
   }
 
   override async cut(): Promise<void> {

@@ -1,4 +1,5 @@
 import { assertEquals, assertNotEquals, assertRejects, assertStringIncludes } from "@std/assert";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { LabDevice } from "./lab_device.ts";
 import { deviceTest, labProblem } from "./lab_machine.ts";
 
@@ -43,6 +44,16 @@ deviceTest("no process of a device has the capability to set the host's clock", 
     assertEquals(setsWith(CAP_SYS_ADMIN).includes("Eff"), true, read);
     assertEquals(setsWith(CAP_SYS_TIME), [], read);
   }
+});
+
+deviceTest("shutDown() returns although another caller boots the device at once", labProblem(SYSTEM), async () => {
+  await using device = await LabDevice.create({ system: SYSTEM, binds: {} });
+  await device.boot();
+  const bootId = () => device.sh("cat /proc/sys/kernel/random/boot_id");
+  const first = await bootId();
+  const booted = waitUntil("the device to go down", () => !device.isOn, 120_000, 0).then(() => device.boot());
+  await Promise.all([device.shutDown("reboot"), booted]);
+  assertNotEquals(await bootId(), first);
 });
 
 deviceTest("a device that cannot boot says why", labProblem(SYSTEM), async () => {
