@@ -74,7 +74,7 @@ async function aptSteps(
   const tool = systemTool(systemClock);
   const command = unitCommand({ clock: systemClock, tool });
   const packages = new AptPackageManager({ ...options, tool, command });
-  const guard = new ScriptGuard({ ...options, command, script: upgradeGuardScript });
+  const guard = new ScriptGuard({ ...options, command, tool, bootId: thisBootId(), script: upgradeGuardScript });
   return {
     packages,
     host,

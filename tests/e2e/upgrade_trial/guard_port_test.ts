@@ -23,7 +23,15 @@ test("the real guard and its fake keep, finish, undo and drop alike", async (dev
     const { code, err, out } = await space.run(...words);
     return { command: words[0], stdout: out, lines: [err], succeeded: code === 0 };
   };
-  const real = new ScriptGuard({ fs: osFileSystem, log: silentLogger, command, script: upgradeGuardScript, root });
+  const tool = () => Promise.reject(new Error("these steps ask systemd nothing"));
+  const real = new ScriptGuard({
+    fs: osFileSystem,
+    log: silentLogger,
+    command,
+    tool,
+    script: upgradeGuardScript,
+    root,
+  });
   const fake = new FakeUpgradeGuard(() => {
     const versions = [{ name: "network", version: device.layers.startsWith("new/") ? "2" : "1" }];
     // The real guard restores the system for both.

@@ -8,6 +8,8 @@ import { managedPaths } from "../../../contracts/core/managed_paths.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import type { Logger } from "../../../lib/log.ts";
+import { successfulOutput, systemctl, type SystemTool } from "../../services/systemd/system_tool.ts";
+import { AGENT_UNIT } from "../../services/systemd/systemd_service.ts";
 import type { UnitCommand } from "../ports.ts";
 import type { Obstacle } from "../trial_port.ts";
 import {
@@ -29,15 +31,13 @@ const COMMAND_TIMEOUT_MS = 20 * 60_000;
 /** Timeout for a question to systemd, in ms. The agent's request for the updater's status waits for the answer. */
 const QUERY_TIMEOUT_MS = 5_000;
 
-/** Prints the boot id, and the monotonic times in microseconds at which systemd started and the agent became ready. */
-const PRINT_AGENT_START = `cat /proc/sys/kernel/random/boot_id
-systemctl show --value --property UserspaceTimestampMonotonic
-systemctl show --value --property ActiveEnterTimestampMonotonic fleet-agent.service`;
-
 interface ScriptGuardOptions {
   readonly fs: FileSystem;
   readonly log: Logger;
   readonly command: UnitCommand;
+  readonly tool: SystemTool;
+  /** The id of the current boot, unless the system has none. */
+  readonly bootId?: string | undefined;
   /** Returns the text of the guard's script. */
   readonly script: () => string;
   /** The folder that stands for the device's root directory. Default the real one */
@@ -81,11 +81,23 @@ export class ScriptGuard implements UpgradeGuard {
     }
   }
 
+  /**
+   * Asks systemd directly, because every status request may lead here. A command would end the step that a task is
+   * running in the same unit, and on a slow device it would take longer than the agent waits for the status.
+   */
   async readAgentStart(signal: AbortSignal): Promise<AgentStart | undefined> {
-    const { stdout } = await this.#options.command(["sh", "-c", PRINT_AGENT_START], QUERY_TIMEOUT_MS, signal);
-    // systemd gives the time 0 to a unit that has not been active.
-    const [, bootId, systemdUs, agentUs] = /^(\S+)\n(\d+)\n([1-9]\d*)$/.exec(stdout.trim()) ?? [];
-    return bootId === undefined ? undefined : { bootId, readySeconds: (Number(agentUs) - Number(systemdUs)) / 1e6 };
+    const { bootId, tool } = this.#options;
+    const show = async (property: string, ...unit: string[]) => {
+      const args = ["show", "--value", `--property=${property}`, ...unit];
+      return parseInt(successfulOutput(await systemctl(tool, args, signal, QUERY_TIMEOUT_MS)) ?? "");
+    };
+    const [systemdUs, agentUs] = await Promise.all([
+      show("UserspaceTimestampMonotonic"),
+      show("ActiveEnterTimestampMonotonic", AGENT_UNIT),
+    ]);
+    // systemd gives the time 0 to a unit that has not been active, and a question without an answer gives NaN.
+    const isReady = agentUs > systemdUs;
+    return isReady && bootId !== undefined ? { bootId, readySeconds: (agentUs - systemdUs) / 1e6 } : undefined;
   }
 
   async findLastingObstacle(signal: AbortSignal): Promise<Obstacle | undefined> {

@@ -3,12 +3,15 @@ import { dirname } from "node:path";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import type { SystemTool } from "../../services/systemd/system_tool.ts";
 import type { UnitCommandRun } from "../ports.ts";
 import { ScriptGuard } from "./script_guard.ts";
 
 const RECORD = "/etc/harmony-fleet-upgrade/record";
 const BROUGHT = "/etc/harmony-fleet-upgrade/brought";
 const SCRIPT = "/run/harmony-fleet/upgrade-guard.sh";
+
+const unexpected = () => Promise.reject(new Error("unexpected call"));
 
 async function guardWith(files: Record<string, string>, end: Partial<UnitCommandRun> = {}): Promise<ScriptGuard> {
   const fs = new MemoryFileSystem();
@@ -17,7 +20,7 @@ async function guardWith(files: Record<string, string>, end: Partial<UnitCommand
     await replaceFile(fs, path, new TextEncoder().encode(text), { mode: 0o600 });
   }
   const command = () => Promise.resolve({ command: "sh", stdout: "", lines: [], succeeded: true, ...end });
-  return new ScriptGuard({ fs, log: silentLogger, command, script: () => "true" });
+  return new ScriptGuard({ fs, log: silentLogger, command, tool: unexpected, script: () => "true" });
 }
 
 Deno.test("the trial is off, and has no record, until its files exist", async () => {
@@ -51,10 +54,25 @@ Deno.test("read() lists each undone version once, and skips lines that are no ve
   assertEquals(await guard.read(), { verdict: "undecided", ...fields, brought });
 });
 
-Deno.test("readAgentStart() counts from the start of systemd, and knows nothing before the agent is ready", async () => {
-  const read = async (stdout: string) => (await guardWith({}, { stdout })).readAgentStart(new AbortController().signal);
-  assertEquals(await read("b-1\n2000000\n9500000\n"), { bootId: "b-1", readySeconds: 7.5 });
-  for (const stdout of ["b-1\n2000000\n0\n", "b-1\n", ""]) assertEquals(await read(stdout), undefined);
+/** Reads the agent's start from a systemd that prints these times, or times out for `null`. No unit may be started. */
+function readAgentStart(systemdUs: string | null, agentUs: string | null) {
+  const tool: SystemTool = (_program, args) => {
+    const text = args.includes("fleet-agent.service") ? agentUs : systemdUs;
+    const stdout = new TextEncoder().encode(`${text ?? ""}\n`);
+    return Promise.resolve({ end: text === null ? "late" : "exit", exitCode: 0, stdout, message: "" });
+  };
+  const options = { fs: new MemoryFileSystem(), log: silentLogger, script: () => "true" };
+  const guard = new ScriptGuard({ ...options, command: unexpected, tool, bootId: "b-1" });
+  return guard.readAgentStart(new AbortController().signal);
+}
+
+Deno.test("readAgentStart() counts from the start of systemd, and leaves the unit of a task's steps alone", async () => {
+  assertEquals(await readAgentStart("2000000", "9500000"), { bootId: "b-1", readySeconds: 7.5 });
+});
+
+Deno.test("readAgentStart() knows nothing before the agent is ready, or if systemd does not answer", async () => {
+  const cases = [["2000000", "0"], ["0", "0"], ["2000000", null], [null, "9500000"], ["", "9500000"]] as const;
+  for (const [systemdUs, agentUs] of cases) assertEquals(await readAgentStart(systemdUs, agentUs), undefined);
 });
 
 Deno.test("a record that is empty, unknown or unreadable accepts nothing", async () => {
