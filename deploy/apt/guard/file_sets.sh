@@ -26,7 +26,8 @@ has_set() { [ -e "$root$(index_of "$1")" ]; }
 
 # without FILE, and also_in FILE: filter the paths on standard input by those in the file.
 without() { grep -Fvx -f "$1" || [ $? = 1 ]; }
-also_in() { grep -Fx -f "$1" || [ $? = 1 ]; }
+# With an empty file, grep reads nothing, and the command before it would log a broken pipe.
+also_in() { { grep -Fx -f "$1" || [ $? = 1 ]; } && cat >/dev/null; }
 
 # make_folder FOLDER MODEL: creates a folder and its parents like the model and its parents. dpkg deletes a folder with
 # its last file, even a user's ~/.ssh.
